@@ -123,7 +123,10 @@ impl ShardService {
                     reply.send(&StateNodeResponse::Repair(Box::new(response)), body);
                 });
             }
-            StateNodeRequest::SpareMetadata => reply.fail("this node does not limit its metadata"),
+            StateNodeRequest::SpareMetadata => {
+                let spare = self.driver.spare_metadata();
+                reply.send(&StateNodeResponse::SpareMetadata(spare), Bytes::new());
+            }
             StateNodeRequest::Cached(_) => reply.fail("the shards do not know about cached values"),
         }
     }

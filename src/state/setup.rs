@@ -126,7 +126,8 @@ impl State {
         let ports = NodePorts::new(me, &net, &consensus);
         let queue = memory.budgets.shard_queue.clone();
         let driver_setup =
-            ShardDriverSetup::new(ports.clone(), incarnation, store_options, &options, queue);
+            ShardDriverSetup::new(ports.clone(), incarnation, store_options, &options, queue)
+                .with_metadata_budget(memory.budgets.state_metadata.clone());
         let driver_handle = driver_setup.handle();
         let arguments = (driver_setup, store, runtime.clone());
         let (_, owner) = ShardOwnerActor::spawn(None, ShardOwnerActor, arguments)

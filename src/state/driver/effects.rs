@@ -353,6 +353,8 @@ impl ShardDriver {
             self.store.retry_repairs(shard);
             self.notify(shard, ReplicaEvent::Table(Some((*entry).clone())), now);
         }
+        // A replica that was just opened may serve before the next tick.
+        self.count_metadata();
     }
 
     /// Appends a record to a shard's log. Returns the record's operation if the replica cannot

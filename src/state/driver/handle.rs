@@ -45,6 +45,8 @@ pub enum ShardInput {
     Usage(Vec<String>, oneshot::Sender<Vec<u64>>),
     /// Reports users' usage on the shards of another node.
     RemoteUsage(NodeId, Vec<(String, u64)>),
+    /// Reports how many more bytes of metadata fit on another node.
+    SpareMetadata(NodeId, u64),
     /// Requests up to this many rows of calls that have no coordinator.
     OrphanedRows(usize, oneshot::Sender<Vec<CallRow>>),
     /// Lists rows on the shards that this node serves.
@@ -93,6 +95,8 @@ pub struct ShardDriverShared {
     pub(super) queued_bytes: Arc<ByteBudget>,
     /// The epoch in which this node serves each shard; 0 where it does not.
     serving: Vec<AtomicU64>,
+    /// How many more bytes of metadata fit on this node, as of the driver's last tick.
+    pub(super) spare_metadata: AtomicU64,
     stopped: AtomicBool,
     /// Why the write-ahead log or the driver has failed, if it has.
     failure: OnceLock<String>,
@@ -119,6 +123,7 @@ impl ShardDriverShared {
             inbox,
             queued_bytes,
             serving,
+            spare_metadata: AtomicU64::new(u64::MAX),
             stopped,
             failure,
             history,
@@ -286,6 +291,11 @@ impl ShardDriverHandle {
     /// Why the write-ahead log or the driver has failed, if it has.
     pub fn failure(&self) -> Option<String> {
         self.shared.failure()
+    }
+
+    /// How many more bytes of metadata fit on this node.
+    pub fn spare_metadata(&self) -> u64 {
+        self.shared.spare_metadata.load(Ordering::Relaxed)
     }
 
     pub fn health(&self) -> ReplicaHealth {

@@ -14,6 +14,8 @@ pub const REPLICAS_FAILED: &str = "faasm_state_copies_failed";
 pub const UNHEALTHY_REPLICAS: &str = "faasm_state_unhealthy_replicas";
 pub const CHECKPOINTS_FAILING: &str = "faasm_state_checkpoints_failing";
 pub const QUARANTINE_ENTRIES: &str = "faasm_state_quarantine_entries";
+pub const METADATA_BYTES: &str = "faasm_state_metadata_bytes";
+pub const METADATA_SPARE_BYTES: &str = "faasm_state_metadata_spare_bytes";
 
 pub struct StateGauges {
     free: Gauge,
@@ -25,6 +27,8 @@ pub struct StateGauges {
     unhealthy: [(ReplicaCondition, Gauge); ReplicaCondition::ALL.len()],
     failing_checkpoints: Gauge,
     quarantined: Gauge,
+    metadata: Gauge,
+    spare_metadata: Gauge,
 }
 
 pub struct StateGaugeValues {
@@ -58,6 +62,8 @@ impl StateGauges {
         );
         describe_gauge!(CHECKPOINTS_FAILING, "Shard replicas whose last checkpoint has failed");
         describe_gauge!(QUARANTINE_ENTRIES, "Entries in the quarantine of this node's state");
+        describe_gauge!(METADATA_BYTES, "Estimated memory of the metadata of this node's replicas");
+        describe_gauge!(METADATA_SPARE_BYTES, "Metadata that fits before writes are rejected");
         Self {
             free: gauge!(DISK_FREE_BYTES),
             out_of_inodes: gauge!(DISK_OUT_OF_INODES),
@@ -69,6 +75,8 @@ impl StateGauges {
                 .map(|it| (it, gauge!(UNHEALTHY_REPLICAS, "condition" => it.name()))),
             failing_checkpoints: gauge!(CHECKPOINTS_FAILING),
             quarantined: gauge!(QUARANTINE_ENTRIES),
+            metadata: gauge!(METADATA_BYTES),
+            spare_metadata: gauge!(METADATA_SPARE_BYTES),
         }
     }
 
@@ -87,6 +95,11 @@ impl StateGauges {
         }
         self.failed.set(count(ReplicaCondition::Failed) + count(ReplicaCondition::Damaged));
         self.unavailable.set(health.unavailable.len() as f64);
+    }
+
+    pub fn set_metadata(&self, used: u64, spare: u64) {
+        self.metadata.set(used as f64);
+        self.spare_metadata.set(spare as f64);
     }
 
     pub fn set_failed_checkpoints(&self, shards: usize) {

@@ -9,6 +9,7 @@
 //! | `effects`, `apply`, `rebuild`, `hosted_replica` | The work that the replicas request |
 //! | `primary_ops`, `pending_ops`, `row_ops` | Operations at the primary |
 //! | `read_leases`, `quota`, `listing` | Read leases, user quotas and listings at the primary |
+//! | `metadata_account`, `metadata_limit` | The memory of the replicas' metadata, and its limit |
 //! | `recovery`, `damage`, `retry_backoff`, `health` | The response to failures and damage, and their report |
 //! | `outbound`, `own_writes` | Replication messages |
 
@@ -20,6 +21,8 @@ mod handle;
 pub mod health;
 mod hosted_replica;
 mod listing;
+mod metadata_account;
+mod metadata_limit;
 mod metrics;
 pub(crate) mod outbound;
 mod own_writes;
@@ -54,6 +57,8 @@ pub use self::handle::{
     CheckpointOutcome, ShardDriverGeneration, ShardDriverHandle, ShardDriverShared, ShardInput,
 };
 use self::hosted_replica::HostedReplica;
+use self::metadata_account::MetadataAccount;
+use self::metadata_limit::MetadataCharge;
 use self::metrics::StateGauges;
 use self::outbound::Outbound;
 use self::own_writes::OmittedWrites;
@@ -86,6 +91,9 @@ pub struct ShardDriverSetup {
     pub shared: Arc<ShardDriverShared>,
     /// The quota of each user, in bytes.
     pub user_bytes: u64,
+    /// The most memory for the metadata of the replicas, in bytes.
+    metadata_limit: u64,
+    metadata_budget: Option<Arc<ByteBudget>>,
     pub scrub: ScrubOptions,
     /// Users who have recently written to this node's shards.
     pub writers: QuotaUsers,
@@ -111,11 +119,18 @@ impl ShardDriverSetup {
             store,
             shared: ShardDriverShared::new(sender, queued_bytes),
             user_bytes: options.user_bytes,
+            metadata_limit: Some(options.metadata_bytes).filter(|it| *it > 0).unwrap_or(u64::MAX),
+            metadata_budget: None,
             scrub: options.into(),
             writers: QuotaUsers::default(),
             inbox: Arc::new(Mutex::new(inbox)),
             generation: 0,
         }
+    }
+
+    /// Charges the metadata to a budget, and limits it to that budget's maximum.
+    pub fn with_metadata_budget(self, budget: Arc<ByteBudget>) -> Self {
+        Self { metadata_limit: budget.limit(), metadata_budget: Some(budget), ..self }
     }
 
     pub fn handle(&self) -> ShardDriverHandle {
@@ -164,6 +179,8 @@ pub struct ShardDriver {
     pub(super) checkpointing: bool,
     pub(super) leases: ReadLeases,
     pub(super) usage: UserUsage,
+    metadata: MetadataAccount,
+    metadata_charge: Option<MetadataCharge>,
     pub(super) gauges: StateGauges,
     inbox: Arc<Mutex<Receiver<ShardInput>>>,
 }
@@ -175,6 +192,8 @@ impl ShardDriver {
         Self {
             generation: setup.generation,
             me: setup.ports.me,
+            metadata: MetadataAccount::new(setup.ports.me, setup.metadata_limit),
+            metadata_charge: setup.metadata_budget.map(MetadataCharge::new),
             incarnation: setup.incarnation,
             store,
             ports: setup.ports,
@@ -285,6 +304,7 @@ impl ShardDriver {
                 let _ = reply.send(users.iter().map(|user| self.local_usage(user).0).collect());
             }
             ShardInput::RemoteUsage(node, used) => self.record_remote_usage(node, used, now),
+            ShardInput::SpareMetadata(node, spare) => self.metadata.record_report(node, spare, now),
             ShardInput::Messages(from, all, _) => {
                 for (mut message, body) in all {
                     let body = self.shared.own_writes.restore(&mut message, body);
@@ -328,6 +348,7 @@ impl ShardDriver {
         for hosted in self.replicas.values_mut() {
             hosted.ops.reject_expired(now);
         }
+        self.count_metadata();
         self.update_health(now);
         if now.saturating_duration_since(self.last_maintenance) >= MAINTENANCE_INTERVAL {
             self.last_maintenance = now;

@@ -175,7 +175,8 @@ impl ShardDriver {
             has_space: &|bytes| self.store.has_space(bytes),
             file_size_limit: self.file_size_limit,
         };
-        self.store.decide(shard, &op.request, &op.body, &next)
+        let decision = self.store.decide(shard, &op.request, &op.body, &next)?;
+        self.limit_metadata(op, (shard, seq), decision, now)
     }
 
     fn execute(&mut self, shard: ShardId, op: PendingOp, decision: OpDecision, now: Instant) {

@@ -1,5 +1,6 @@
 //! Tells the shard driver what changes in the cluster: the shard table, the connections to peers,
-//! and the usage of quotas on other primaries. The background repairs run beside them.
+//! the usage of quotas on other primaries, and the spare memory of followers. The background repairs
+//! run beside them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,6 +8,7 @@ use std::time::Duration;
 use faasm_util::clock;
 use futures_util::StreamExt;
 
+use super::metadata_limit::poll_spare_metadata;
 use super::quota::exchange_usage;
 use super::{ShardDriverHandle, ShardDriverSetup, ShardInput};
 use crate::ports::NodePorts;
@@ -21,11 +23,12 @@ pub fn watch_cluster(setup: &ShardDriverSetup) -> impl Future<Output = ()> + Sen
     let table = watch_shard_table(ports(), setup.handle());
     let peers = watch_peers(ports(), setup.handle());
     let usage = exchange_usage(ports(), setup.handle(), setup.writers.clone());
+    let metadata = poll_spare_metadata(ports(), setup.handle());
     let repair = RepairService { ports: ports(), driver: setup.handle() }.run(setup.scrub);
     #[cfg(test)]
     let usage = futures_util::future::join(usage, panic_on_request(setup.handle()));
     async move {
-        futures_util::future::join4(table, peers, usage, repair).await;
+        futures_util::future::join5(table, peers, usage, metadata, repair).await;
     }
 }
 

@@ -32,7 +32,7 @@ pub struct StoreImport {
     /// so replicas that are damaged in different values can still rebuild each other.
     quarantined: Vec<DiskPath>,
     /// The values that are complete so far.
-    values: ShardValues,
+    pub(super) values: ShardValues,
     /// The last key listed.
     last_key: Option<StateKey>,
     /// Whether more keys remain to be listed.

@@ -30,6 +30,7 @@
 //!
 //! If no replica is left to rebuild from, [`offline`] salvages what it can.
 
+mod capacity;
 mod checkpoint;
 mod checkpoint_file;
 mod checkpoint_items;
@@ -68,6 +69,7 @@ use faasm_wire::protocol::ClusterVersion;
 use faasm_wire::state::shards::ShardId;
 use parking_lot::{Mutex, MutexGuard};
 
+pub use capacity::MetadataCount;
 pub use checkpoint::{CheckpointRun, CheckpointStep, CheckpointSummary, CompactedShards};
 pub use diff::UnreplayedData;
 use disk::{DiskFile, DiskPath};
