@@ -56,6 +56,7 @@
 //!   Duplicated, delayed and reordered messages are harmless.
 
 mod common;
+mod diff_transfer;
 mod doubt;
 mod event;
 mod follower;
@@ -317,7 +318,7 @@ impl ShardReplica {
             }
             ReplicaEvent::Exported { to, round, number, part } => {
                 if let ReplicaRoleState::Primary(primary) = &mut self.state {
-                    primary.on_exported(&mut self.core, (to, round, number), part);
+                    primary.on_exported(&mut self.core, now, (to, round, number), part);
                 }
             }
             ReplicaEvent::ImportRequest { round, request } => {

@@ -224,7 +224,10 @@ impl ReplicaPrimary {
             let next = follower.resume_at(core.log.last().seq);
             match follower.mode {
                 // The follower repeats its request when it receives `BeginDiff` again.
-                CatchUpMode::Diff(_) => follower.last_sent = None,
+                CatchUpMode::Diff(_) => {
+                    follower.transfer.on_connected();
+                    follower.last_sent = None;
+                }
                 _ => follower.probe(next),
             }
         }

@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use faasm_wire::state::replicas::LogPoint;
 
+use super::diff_transfer::DiffTransfer;
+
 /// The flow control window per follower, in bytes.
 pub const MAX_INFLIGHT_BYTES: usize = 4 << 20;
 /// The flow control window per follower, in messages.
@@ -16,6 +18,9 @@ pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// A member that does not respond for this long is dropped from the in-sync set. Its session may
 /// still be live if only its link to the primary is down.
 pub const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A follower that is being probed counts towards the quorum for this long after an acknowledgement,
+/// so that one late response does not end the pacing of rebuilds.
+const LATE_ACK_GRACE: Duration = Duration::from_secs(2);
 /// A follower that has been silent for this long no longer delays log compaction.
 pub const LOG_RETENTION_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -47,8 +52,8 @@ pub struct FollowerProgress {
     inflight_bytes: usize,
     /// When the pending log read for this follower started.
     pub read_started: Option<Instant>,
-    /// The number of the diff part that the store is exporting, and when it started.
-    pub exporting: Option<(u64, Instant)>,
+    pub transfer: DiffTransfer,
+    last_acked: Option<Instant>,
     pub last_sent: Option<Instant>,
     pub last_received: Instant,
     /// When the oldest unanswered message was sent.
@@ -68,7 +73,8 @@ impl FollowerProgress {
             inflight: VecDeque::new(),
             inflight_bytes: 0,
             read_started: None,
-            exporting: None,
+            transfer: DiffTransfer::default(),
+            last_acked: None,
             last_sent: None,
             last_received: now,
             unanswered_since: None,
@@ -115,9 +121,16 @@ impl FollowerProgress {
         self.unanswered_since.is_some_and(|since| now >= since + UNRESPONSIVE_TIMEOUT)
     }
 
+    /// Whether the follower can be expected to acknowledge new records.
+    pub fn is_following(&self, now: Instant) -> bool {
+        self.mode == CatchUpMode::Streaming
+            || self.last_acked.is_some_and(|acked| now < acked + LATE_ACK_GRACE)
+    }
+
     /// Records an acknowledgement of everything up to `through`.
     pub fn record_ack(&mut self, through: u64, now: Instant) {
         self.record_response(now);
+        self.last_acked = Some(now);
         self.matched = self.matched.max(through);
         self.next = self.next.max(self.matched + 1);
         self.mode = CatchUpMode::Streaming;

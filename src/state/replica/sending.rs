@@ -129,31 +129,30 @@ impl ReplicaPrimary {
     ) {
         // A failed primary's values may lack records that the diff must contain.
         let is_replicating = self.is_replicating();
+        let lacks_quorum = self.lacks_quorum(core, now);
         let Some(follower) = self.follower_in_round(to, round).filter(|_| is_replicating) else {
             return;
         };
         follower.record_response(now);
-        let busy = follower
-            .exporting
-            .is_some_and(|(of, since)| of == number && now < since + HEARTBEAT_INTERVAL);
-        if !busy && matches!(follower.mode, CatchUpMode::Diff(_)) {
-            follower.exporting = Some((number, now));
-            let lacks_quorum = self.lacks_quorum(core);
+        if matches!(follower.mode, CatchUpMode::Diff(_))
+            && follower.transfer.on_request(number, lacks_quorum, now)
+        {
             core.effects.push(ReplicaEffect::Export { to, round, number, request, lacks_quorum });
         }
     }
 
     /// Whether too few replicas are following the log to commit it. The size of the in-sync set
     /// does not show that, because its members can be blank or down.
-    fn lacks_quorum(&self, core: &ReplicaCore) -> bool {
-        let streaming = self.followers.values().filter(|it| it.mode == CatchUpMode::Streaming);
-        core.table.as_ref().is_some_and(|table| 1 + streaming.count() < table.quorum())
+    fn lacks_quorum(&self, core: &ReplicaCore, now: Instant) -> bool {
+        let following = self.followers.values().filter(|it| it.is_following(now));
+        core.table.as_ref().is_some_and(|table| 1 + following.count() < table.quorum())
     }
 
     /// Sends a part that the store has exported.
     pub fn on_exported(
         &mut self,
         core: &mut ReplicaCore,
+        now: Instant,
         (to, round, number): (NodeId, u64, u64),
         part: Bytes,
     ) {
@@ -161,7 +160,7 @@ impl ReplicaPrimary {
         let Some(follower) = self.follower_in_round(to, round).filter(|_| is_replicating) else {
             return;
         };
-        if follower.exporting.take_if(|(of, _)| *of == number).is_some() {
+        if follower.transfer.on_exported(number, now) {
             core.send(to, epoch, round, ReplicaMessageKind::DiffPart { number }, part);
         }
     }
@@ -266,12 +265,14 @@ impl ReplicaPrimary {
     pub fn retransmit(&mut self, core: &mut ReplicaCore, now: Instant) {
         self.track_followers(core, now);
         let last = core.log.last().seq;
+        let lacks_quorum = self.lacks_quorum(core, now);
         let mut heartbeats = Vec::new();
         for (node, follower) in &mut self.followers {
             follower.read_started =
                 follower.read_started.filter(|since| now < *since + 10 * RETRANSMIT_TIMEOUT);
             if follower.is_overdue(now) {
                 match follower.mode {
+                    CatchUpMode::Diff(_) if follower.transfer.is_pending(lacks_quorum, now) => {}
                     CatchUpMode::Diff(_) => follower.last_sent = None,
                     _ if core.log.point(follower.next - 1).is_some() => {
                         follower.mode = CatchUpMode::Probing;

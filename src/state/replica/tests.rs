@@ -1,5 +1,6 @@
 //! Tests of a replica's exact effects, and of its robustness against invalid messages.
 
+mod diff;
 mod doubt;
 mod membership;
 mod retransmission;

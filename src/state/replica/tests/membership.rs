@@ -6,7 +6,7 @@ use crate::replica::progress::UNRESPONSIVE_TIMEOUT;
 const TARGETS: [u64; 3] = [1, 2, 3];
 
 /// Node 1 has logged the first record of its epoch. Node 2 is a member, and node 3 only a target.
-fn committing_primary(now: Instant) -> ShardReplica {
+pub fn committing_primary(now: Instant) -> ShardReplica {
     let mut replica = new_replica(1);
     let position = ReplicaMessageKind::Position(ReplicaLogStatus::default());
     let events = [table(1, 1, 1, &[1, 2], &TARGETS), message_from(2, 1, 1, position, b"")];
@@ -15,12 +15,12 @@ fn committing_primary(now: Instant) -> ShardReplica {
     replica
 }
 
-fn member_is_blank() -> ReplicaEvent {
+pub fn member_is_blank() -> ReplicaEvent {
     let status = ReplicaLogStatus { needs_diff: true, ..ReplicaLogStatus::default() };
     message_from(2, 1, 2, ReplicaMessageKind::Behind(status), b"")
 }
 
-fn target_has_caught_up() -> ReplicaEvent {
+pub fn target_has_caught_up() -> ReplicaEvent {
     message_from(3, 1, 3, ReplicaMessageKind::Ack { through: 1 }, b"")
 }
 
