@@ -1,9 +1,12 @@
 //! A cluster for tests, with only the network, consensus and the state.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
-use faasm_config::{ClusterConfig, ConsensusOptions, NetOptions, NodeAddress, StateOptions};
+use faasm_config::{
+    ClusterConfig, ConsensusOptions, NetOptions, NodeAddress, NodeOptions, StateOptions,
+};
 use faasm_consensus::membership::members::configured_members;
 use faasm_consensus::{Consensus, ConsensusSetup, FirstStart};
 use faasm_memory::NodeMemory;
@@ -21,6 +24,7 @@ pub struct TestNode {
     pub net: Net,
     pub consensus: Consensus,
     pub state: State,
+    pub memory: Arc<NodeMemory>,
 }
 
 /// Nodes that know each other, on real disks and connections.
@@ -35,6 +39,11 @@ fn loopback() -> SocketAddr {
 
 impl TestNodes {
     pub async fn start(count: u64) -> Self {
+        Self::start_with(count, |_, _| {}).await
+    }
+
+    /// `configure` may change the settings of each node.
+    pub async fn start_with(count: u64, configure: impl Fn(NodeId, &mut StateOptions)) -> Self {
         let authority = CertificateAuthority::create(ClusterId::random()).unwrap();
         let dir = tempfile::tempdir().unwrap();
         let net = |me| {
@@ -66,7 +75,10 @@ impl TestNodes {
         };
         let mut all = Vec::new();
         for (me, net) in nets {
-            all.push(TestNode::start(me, net, &config, &dir.path().join(me.to_string())).await);
+            let mut options = StateOptions { reserve_bytes: 0, ..StateOptions::default() };
+            configure(me, &mut options);
+            let dir = dir.path().join(me.to_string());
+            all.push(TestNode::start(me, net, &config, &dir, options).await);
         }
         Self { all, _dir: dir }
     }
@@ -81,7 +93,13 @@ impl TestNodes {
 }
 
 impl TestNode {
-    async fn start(me: NodeId, net: Net, config: &ClusterConfig, dir: &std::path::Path) -> Self {
+    async fn start(
+        me: NodeId,
+        net: Net,
+        config: &ClusterConfig,
+        dir: &std::path::Path,
+        options: StateOptions,
+    ) -> Self {
         let founding = MemberCommand::Bootstrap {
             members: configured_members(config),
             ca: None,
@@ -102,19 +120,21 @@ impl TestNode {
             },
         };
         let consensus = Consensus::start(setup, &net).await.unwrap();
+        let settings = NodeOptions { state: options.clone(), ..NodeOptions::default() };
+        let memory = NodeMemory::new(4 << 30, &settings);
         let state = State::start(StateSetup {
             is_temporary: false,
             history: Default::default(),
             me,
             incarnation: Incarnation(1),
             dir: dir.join("state"),
-            options: StateOptions { reserve_bytes: 0, ..StateOptions::default() },
-            memory: NodeMemory::with_limit(4 << 30),
+            options,
+            memory: memory.clone(),
             net: net.clone(),
             consensus: consensus.clone(),
         });
         let state = state.await.unwrap();
         net.open();
-        Self { net, consensus, state }
+        Self { net, consensus, state, memory }
     }
 }

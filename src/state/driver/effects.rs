@@ -37,6 +37,7 @@ impl ShardDriver {
     /// Returns whether effects may remain.
     pub(super) fn run_effects(&mut self, now: Instant) -> bool {
         for _ in 0..MAX_ROUNDS {
+            self.run_due_exports(now);
             let mut after_sync = Vec::new();
             let dirty = self.replicas.iter().filter(|(_, hosted)| hosted.dirty);
             let shards: Vec<ShardId> = dirty.map(|(shard, _)| *shard).collect();
@@ -133,7 +134,9 @@ impl ShardDriver {
 
     /// Performs an effect, once the records that it depends on have been applied.
     pub(super) fn run_effect(&mut self, shard: ShardId, effect: ReplicaEffect, now: Instant) {
-        if let Some(effect) = self.defer_effect(shard, effect) {
+        if let Some(effect) = self.pace_effect(shard, effect, now)
+            && let Some(effect) = self.defer_effect(shard, effect)
+        {
             self.perform_effect(shard, effect, now);
         }
     }
@@ -186,11 +189,13 @@ impl ShardDriver {
                 let unreplayed = self.unreplayed_data(lacks_quorum);
                 match self.store.export(shard, &request, unreplayed, self.elapsed_ms(now)) {
                     Ok(part) => {
+                        self.on_exported((to, shard), (&request, &part), lacks_quorum, now);
                         self.notify(shard, ReplicaEvent::Exported { to, round, number, part }, now);
                     }
                     // The request is invalid, or has come too early.
                     Err(StoreError::InvalidRequest(reason)) => {
                         tracing::warn!(%shard, %to, reason, "rejected an export request");
+                        self.exports.finish((to, shard));
                     }
                     Err(error) => self.fail_replica(shard, &error, now),
                 }

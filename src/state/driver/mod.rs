@@ -10,13 +10,18 @@
 //! | `primary_ops`, `pending_ops`, `row_ops` | Operations at the primary |
 //! | `read_leases`, `quota`, `listing` | Read leases, user quotas and listings at the primary |
 //! | `metadata_account`, `metadata_limit` | The memory of the replicas' metadata, and its limit |
+//! | `export_pacer`, `exports` | The pace at which other nodes' replicas are rebuilt |
 //! | `recovery`, `damage`, `retry_backoff`, `health` | The response to failures and damage, and their report |
 //! | `outbound`, `own_writes` | Replication messages |
 
 pub(crate) mod actor;
 mod apply;
+#[cfg(test)]
+mod capacity_tests;
 mod damage;
 mod effects;
+mod export_pacer;
+mod exports;
 mod handle;
 pub mod health;
 mod hosted_replica;
@@ -53,6 +58,7 @@ use faasm_wire::state::shards::ShardId;
 use parking_lot::Mutex;
 
 use self::apply::PendingApplies;
+use self::export_pacer::ExportPacer;
 pub use self::handle::{
     CheckpointOutcome, ShardDriverGeneration, ShardDriverHandle, ShardDriverShared, ShardInput,
 };
@@ -67,7 +73,7 @@ use self::read_leases::ReadLeases;
 use self::rebuild::ReplicaRebuild;
 use crate::ports::NodePorts;
 use crate::repair::background::ScrubOptions;
-use crate::replica::{ReplicaEvent, ReplicaRecord, TICK};
+use crate::replica::{ReplicaEffect, ReplicaEvent, ReplicaRecord, TICK};
 use crate::store::{LogWrite, ShardStore, StoreOptions};
 
 /// Inputs beyond this capacity are rejected.
@@ -94,6 +100,8 @@ pub struct ShardDriverSetup {
     /// The most memory for the metadata of the replicas, in bytes.
     metadata_limit: u64,
     metadata_budget: Option<Arc<ByteBudget>>,
+    /// In bytes per second.
+    rebuild_rate: u64,
     pub scrub: ScrubOptions,
     /// Users who have recently written to this node's shards.
     pub writers: QuotaUsers,
@@ -121,6 +129,7 @@ impl ShardDriverSetup {
             user_bytes: options.user_bytes,
             metadata_limit: Some(options.metadata_bytes).filter(|it| *it > 0).unwrap_or(u64::MAX),
             metadata_budget: None,
+            rebuild_rate: options.rebuild_rate,
             scrub: options.into(),
             writers: QuotaUsers::default(),
             inbox: Arc::new(Mutex::new(inbox)),
@@ -161,6 +170,7 @@ pub struct ShardDriver {
     /// Followers that start to apply once they have acknowledged what they logged.
     pub(super) apply_after_acks: Vec<ShardId>,
     pub(super) rebuild: ReplicaRebuild,
+    exports: ExportPacer<ReplicaEffect>,
     /// The messages to send at the end of this round.
     pub(super) outbound: Outbound,
     pub(super) omitted: OmittedWrites,
@@ -208,6 +218,7 @@ impl ShardDriver {
             apply_next: ShardId(0),
             apply_after_acks: Vec::new(),
             rebuild: ReplicaRebuild::default(),
+            exports: ExportPacer::new(setup.rebuild_rate, now),
             outbound: Outbound::default(),
             omitted: OmittedWrites::default(),
             has_new_doubts: false,
@@ -247,7 +258,7 @@ impl ShardDriver {
         if self.has_more_effects || !self.applying.is_empty() {
             self.started_at
         } else {
-            self.next_tick
+            self.exports.next_due().map_or(self.next_tick, |due| due.min(self.next_tick))
         }
     }
 
@@ -348,6 +359,7 @@ impl ShardDriver {
         for hosted in self.replicas.values_mut() {
             hosted.ops.reject_expired(now);
         }
+        self.expire_exports(now);
         self.count_metadata();
         self.update_health(now);
         if now.saturating_duration_since(self.last_maintenance) >= MAINTENANCE_INTERVAL {

@@ -1,8 +1,11 @@
-//! What the driver needs to know to limit the memory of metadata.
+//! What the driver needs to know to limit the memory of metadata, and to pace rebuilds.
 
+use bytes::Bytes;
 use faasm_wire::state::OwnerRequest;
 use faasm_wire::state::shards::ShardId;
 
+use super::diff::unframe;
+use super::diff_messages::{DiffPart, DiffRequest};
 use super::{ShardStore, StoreError};
 use crate::values::MetadataGrowth;
 
@@ -31,5 +34,18 @@ impl ShardStore {
         bytes: u64,
     ) -> Result<MetadataGrowth, StoreError> {
         Ok(self.lock_usable(shard)?.values.metadata_growth(request, bytes))
+    }
+}
+
+/// Whether the part that was exported for a request completes its diff.
+pub fn is_last_part(request: &Bytes, part: &Bytes) -> bool {
+    let request = unframe(request).and_then(|(head, _)| faasm_wire::decode("diff request", &head));
+    if !matches!(request, Ok(DiffRequest::Rows(_))) {
+        return false;
+    }
+    match unframe(part).and_then(|(head, _)| faasm_wire::decode("diff part", &head)) {
+        Ok(DiffPart::Rows { next, .. }) => next.is_none(),
+        Ok(DiffPart::UnverifiedRows(rows)) => rows.next.is_none(),
+        _ => false,
     }
 }

@@ -69,7 +69,7 @@ use faasm_wire::protocol::ClusterVersion;
 use faasm_wire::state::shards::ShardId;
 use parking_lot::{Mutex, MutexGuard};
 
-pub use capacity::MetadataCount;
+pub use capacity::{MetadataCount, is_last_part};
 pub use checkpoint::{CheckpointRun, CheckpointStep, CheckpointSummary, CompactedShards};
 pub use diff::UnreplayedData;
 use disk::{DiskFile, DiskPath};
