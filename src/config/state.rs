@@ -42,8 +42,8 @@ pub struct StateOptions {
     /// of `memory.limit`. At the limit, writes that add keys or chunks fail with `FAASM_EQUOTA`.
     #[serde(with = "SizeSetting")]
     pub metadata_bytes: u64,
-    /// The bytes that the node sends in a second to rebuild replicas on other nodes. It does not
-    /// apply to a shard that lacks its write quorum.
+    /// The bytes that the node sends in a second to rebuild replicas on other nodes; 0 means no
+    /// limit. It does not apply to a shard that lacks its write quorum.
     #[serde(with = "SizeSetting")]
     pub rebuild_rate: u64,
     /// The number of threads that scan cached values for changes.
