@@ -9,17 +9,25 @@
 //! | `effects`, `apply`, `rebuild`, `hosted_replica` | The work that the replicas request |
 //! | `primary_ops`, `pending_ops`, `row_ops` | Operations at the primary |
 //! | `read_leases`, `quota`, `listing` | Read leases, user quotas and listings at the primary |
+//! | `metadata_account`, `metadata_limit` | The memory of the replicas' metadata, and its limit |
+//! | `export_pacer`, `exports` | The pace at which other nodes' replicas are rebuilt |
 //! | `recovery`, `damage`, `retry_backoff`, `health` | The response to failures and damage, and their report |
 //! | `outbound`, `own_writes` | Replication messages |
 
 pub(crate) mod actor;
 mod apply;
+#[cfg(test)]
+mod capacity_tests;
 mod damage;
 mod effects;
+mod export_pacer;
+mod exports;
 mod handle;
 pub mod health;
 mod hosted_replica;
 mod listing;
+mod metadata_account;
+mod metadata_limit;
 mod metrics;
 pub(crate) mod outbound;
 mod own_writes;
@@ -50,10 +58,13 @@ use faasm_wire::state::shards::ShardId;
 use parking_lot::Mutex;
 
 use self::apply::PendingApplies;
+use self::export_pacer::ExportPacer;
 pub use self::handle::{
     CheckpointOutcome, ShardDriverGeneration, ShardDriverHandle, ShardDriverShared, ShardInput,
 };
 use self::hosted_replica::HostedReplica;
+use self::metadata_account::MetadataAccount;
+use self::metadata_limit::MetadataCharge;
 use self::metrics::StateGauges;
 use self::outbound::Outbound;
 use self::own_writes::OmittedWrites;
@@ -62,7 +73,7 @@ use self::read_leases::ReadLeases;
 use self::rebuild::ReplicaRebuild;
 use crate::ports::NodePorts;
 use crate::repair::background::ScrubOptions;
-use crate::replica::{ReplicaEvent, ReplicaRecord, TICK};
+use crate::replica::{ReplicaEffect, ReplicaEvent, ReplicaRecord, TICK};
 use crate::store::{LogWrite, ShardStore, StoreOptions};
 
 /// Inputs beyond this capacity are rejected.
@@ -86,6 +97,11 @@ pub struct ShardDriverSetup {
     pub shared: Arc<ShardDriverShared>,
     /// The quota of each user, in bytes.
     pub user_bytes: u64,
+    /// The most memory for the metadata of the replicas, in bytes.
+    metadata_limit: u64,
+    metadata_budget: Option<Arc<ByteBudget>>,
+    /// In bytes per second.
+    rebuild_rate: u64,
     pub scrub: ScrubOptions,
     /// Users who have recently written to this node's shards.
     pub writers: QuotaUsers,
@@ -111,11 +127,19 @@ impl ShardDriverSetup {
             store,
             shared: ShardDriverShared::new(sender, queued_bytes),
             user_bytes: options.user_bytes,
+            metadata_limit: Some(options.metadata_bytes).filter(|it| *it > 0).unwrap_or(u64::MAX),
+            metadata_budget: None,
+            rebuild_rate: options.rebuild_rate,
             scrub: options.into(),
             writers: QuotaUsers::default(),
             inbox: Arc::new(Mutex::new(inbox)),
             generation: 0,
         }
+    }
+
+    /// Charges the metadata to a budget, and limits it to that budget's maximum.
+    pub fn with_metadata_budget(self, budget: Arc<ByteBudget>) -> Self {
+        Self { metadata_limit: budget.limit(), metadata_budget: Some(budget), ..self }
     }
 
     pub fn handle(&self) -> ShardDriverHandle {
@@ -146,6 +170,7 @@ pub struct ShardDriver {
     /// Followers that start to apply once they have acknowledged what they logged.
     pub(super) apply_after_acks: Vec<ShardId>,
     pub(super) rebuild: ReplicaRebuild,
+    exports: ExportPacer<ReplicaEffect>,
     /// The messages to send at the end of this round.
     pub(super) outbound: Outbound,
     pub(super) omitted: OmittedWrites,
@@ -164,6 +189,8 @@ pub struct ShardDriver {
     pub(super) checkpointing: bool,
     pub(super) leases: ReadLeases,
     pub(super) usage: UserUsage,
+    metadata: MetadataAccount,
+    metadata_charge: Option<MetadataCharge>,
     pub(super) gauges: StateGauges,
     inbox: Arc<Mutex<Receiver<ShardInput>>>,
 }
@@ -175,6 +202,8 @@ impl ShardDriver {
         Self {
             generation: setup.generation,
             me: setup.ports.me,
+            metadata: MetadataAccount::new(setup.ports.me, setup.metadata_limit),
+            metadata_charge: setup.metadata_budget.map(MetadataCharge::new),
             incarnation: setup.incarnation,
             store,
             ports: setup.ports,
@@ -189,6 +218,7 @@ impl ShardDriver {
             apply_next: ShardId(0),
             apply_after_acks: Vec::new(),
             rebuild: ReplicaRebuild::default(),
+            exports: ExportPacer::new(setup.rebuild_rate, now),
             outbound: Outbound::default(),
             omitted: OmittedWrites::default(),
             has_new_doubts: false,
@@ -228,7 +258,7 @@ impl ShardDriver {
         if self.has_more_effects || !self.applying.is_empty() {
             self.started_at
         } else {
-            self.next_tick
+            self.exports.next_due().map_or(self.next_tick, |due| due.min(self.next_tick))
         }
     }
 
@@ -285,6 +315,7 @@ impl ShardDriver {
                 let _ = reply.send(users.iter().map(|user| self.local_usage(user).0).collect());
             }
             ShardInput::RemoteUsage(node, used) => self.record_remote_usage(node, used, now),
+            ShardInput::SpareMetadata(node, spare) => self.metadata.record_report(node, spare, now),
             ShardInput::Messages(from, all, _) => {
                 for (mut message, body) in all {
                     let body = self.shared.own_writes.restore(&mut message, body);
@@ -328,6 +359,8 @@ impl ShardDriver {
         for hosted in self.replicas.values_mut() {
             hosted.ops.reject_expired(now);
         }
+        self.expire_exports(now);
+        self.count_metadata();
         self.update_health(now);
         if now.saturating_duration_since(self.last_maintenance) >= MAINTENANCE_INTERVAL {
             self.last_maintenance = now;
