@@ -15,3 +15,4 @@ pub mod ranges;
 pub mod rendezvous;
 pub mod rlimits;
 pub mod tls;
+pub mod zones;
