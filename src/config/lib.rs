@@ -19,6 +19,7 @@ mod monitor;
 mod net;
 mod objects;
 pub mod pem;
+mod placement;
 mod quantity;
 pub mod reference;
 mod state;
@@ -37,6 +38,7 @@ pub use memory::MemoryOptions;
 pub use monitor::{MonitorOptions, OtlpEndpoint};
 pub use net::{MAX_EXECUTORS, NetOptions};
 pub use objects::ObjectOptions;
+pub use placement::{InvalidZone, PlacementOptions, parse_zone};
 pub use state::StateOptions;
 pub use tls::CertificateFiles;
 pub use web::WebOptions;
@@ -84,7 +86,7 @@ pub struct ClusterConfig {
     pub nodes: Vec<NodeAddress>,
 }
 
-/// The addresses that a node advertises.
+/// The addresses that a node advertises, and its zone.
 #[derive(Debug, Clone, Serialize, Deserialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub struct NodeAddress {
@@ -94,6 +96,9 @@ pub struct NodeAddress {
     pub quic: HostPort,
     /// The address for clients.
     pub http: HostPort,
+    /// Takes precedence over the setting `placement.zone`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
 }
 
 impl ClusterConfig {
@@ -132,6 +137,10 @@ pub struct NodeOptions {
     pub net: NetOptions,
     /// Raft and node sessions.
     pub consensus: ConsensusOptions,
+    /// Replica placement.
+    // The default is not written to files, which the previous release must be able to read.
+    #[serde(skip_serializing_if = "PlacementOptions::is_default")]
+    pub placement: PlacementOptions,
     /// Function instances.
     pub function: FunctionOptions,
     /// Call placement and queueing.
@@ -332,7 +341,7 @@ impl Default for CallOptions {
 #[serde(default, deny_unknown_fields)]
 pub struct BlobOptions {
     /// The number of replicas of each blob, limited by the number of nodes. More replicas tolerate
-    /// more failures, but use more disk space.
+    /// more failures, but use more disk space. After `faasm nodes replicas 5`, it is at least 5.
     pub copies: usize,
     /// The disk space for caching blobs of which this node is not a replica. A larger cache avoids
     /// downloads from other nodes.

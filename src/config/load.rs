@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 
-use super::{ClusterConfig, NodeOptions, S3Options, text};
+use super::{ClusterConfig, NodeOptions, S3Options, parse_zone, text};
 
 /// Far larger than any real configuration file.
 const MAX_FILE_BYTES: u64 = 1 << 20;
@@ -92,6 +92,7 @@ impl ClusterConfig {
             if !ids.insert(node.id) {
                 return Err(ConfigProblem::new(field("id"), format!("duplicate id {}", node.id)));
             }
+            check_zone(field("zone"), node.zone.as_deref())?;
             if node.http.host().is_wildcard() {
                 let reason = "clients and other nodes cannot connect to a wildcard address; use an \
                      address of this machine, or 127.0.0.1 for local access only";
@@ -150,6 +151,10 @@ impl NodeOptions {
             let reason =
                 "must be at least ten times consensus.tick, because sessions are renewed on ticks";
             return Err(ConfigProblem::new("consensus.session", reason));
+        }
+        check_zone("placement.zone", self.placement.zone.as_deref())?;
+        if self.placement.full_percent > 100 {
+            return Err(ConfigProblem::new("placement.full_percent", "must be at most 100"));
         }
         if self.memory.limit.is_some_and(|limit| limit < super::memory::MIN_MEMORY_LIMIT) {
             return Err(ConfigProblem::new("memory.limit", "must be at least 256 MiB"));
@@ -258,6 +263,13 @@ impl S3Options {
     }
 }
 
+fn check_zone(field: impl Into<String>, zone: Option<&str>) -> Result<(), ConfigProblem> {
+    match zone.map(parse_zone) {
+        Some(Err(error)) => Err(ConfigProblem::new(field, error.to_string())),
+        Some(Ok(_)) | None => Ok(()),
+    }
+}
+
 /// Reads a file of bounded size as TOML.
 pub fn read_toml<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
     parse(path, &read_text(path)?)
@@ -341,7 +353,9 @@ mod tests {
         let mut good = NodeOptions::default();
         good.blobs.s3 = s3(|_| {});
         assert_eq!(good.validate(), Ok(()));
-        let cases: [(&str, Spoil); 14] = [
+        let cases: [(&str, Spoil); 16] = [
+            ("placement.zone", |o| o.placement.zone = Some("rack 1".to_owned())),
+            ("placement.full_percent", |o| o.placement.full_percent = 101),
             ("blobs.scrub_rate", |o| o.blobs.scrub_rate = 0),
             ("blobs.s3.bucket", |o| o.blobs.s3 = Some(S3Options::default())),
             ("blobs.s3.prefix", |o| o.blobs.s3 = s3(|s3| s3.prefix = "a/../b".to_owned())),

@@ -93,7 +93,8 @@ impl TestCluster {
     /// Configures `count` nodes without starting them. A short tick keeps the tests fast.
     pub fn new(count: u64, snapshot_after: u64) -> Self {
         let address = |port| std::net::SocketAddr::from(([127, 0, 0, 1], port));
-        let node = |id| NodeAddress { id, quic: address(0).into(), http: address(0).into() };
+        let node =
+            |id| NodeAddress { id, quic: address(0).into(), http: address(0).into(), zone: None };
         let config = ClusterConfig {
             name: "test".into(),
             id: None,

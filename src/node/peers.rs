@@ -56,7 +56,7 @@ pub fn known_cluster(dir: &Path) -> Option<(ClusterConfig, NodeId)> {
     let (me, cluster) = read_identity(dir).ok()??;
     let address = |known: CachedMember| {
         let quic = known.quic.parse().ok()?;
-        Some(NodeAddress { id: known.id, quic, http: known.http.parse().ok()? })
+        Some(NodeAddress { id: known.id, quic, http: known.http.parse().ok()?, zone: None })
     };
     let config = ClusterConfig {
         name: String::new(),

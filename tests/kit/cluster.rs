@@ -166,6 +166,7 @@ impl Builder {
             id,
             quic: free_udp().into(),
             http: "127.0.0.1:0".parse().expect("an address"),
+            zone: None,
         });
         let config = ClusterConfig {
             name: "test".to_owned(),

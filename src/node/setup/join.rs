@@ -117,7 +117,12 @@ fn save_membership(
 
 fn parse_member(view: &MemberPlaceView) -> Result<NodeAddress, SetupError> {
     let address = |text: &str| text.parse().map_err(|_| InvalidResponse(text.to_owned()));
-    Ok(NodeAddress { id: view.id, quic: address(&view.quic)?, http: address(&view.http)? })
+    Ok(NodeAddress {
+        id: view.id,
+        quic: address(&view.quic)?,
+        http: address(&view.http)?,
+        zone: None,
+    })
 }
 
 /// Downloads the member's CA certificate and checks it against the hash in the token. This happens

@@ -112,7 +112,7 @@ impl NodeBindings {
 
     pub fn advertised(&self, node: NodeId) -> NodeAddress {
         let (quic, http) = (self.quic.advertised.clone(), self.http.advertised.clone());
-        NodeAddress { id: node.0, quic, http }
+        NodeAddress { id: node.0, quic, http, zone: None }
     }
 
     /// The HTTP and QUIC addresses to bind.

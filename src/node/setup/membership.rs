@@ -56,7 +56,7 @@ impl Membership {
 fn relocate(cluster: &mut ClusterConfig, old: &NodeAddress, new: &NodeAddress) {
     for node in &mut cluster.nodes {
         if node.id == new.id {
-            node.clone_from(new);
+            *node = NodeAddress { zone: node.zone.take(), ..new.clone() };
             continue;
         }
         if node.http == new.http {

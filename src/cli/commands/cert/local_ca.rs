@@ -107,9 +107,11 @@ mod tests {
     fn replaced() -> (tempfile::TempDir, ClusterDirectory, CertificateAuthority) {
         let dir = tempfile::tempdir().unwrap();
         let layout = ClusterDirectory::new(dir.path());
-        let config =
-            create_cluster(&layout, &NewClusterSpec { name: "test", nodes: 3, config: None })
-                .unwrap();
+        let config = create_cluster(
+            &layout,
+            &NewClusterSpec { name: "test", nodes: 3, config: None, zones: &[] },
+        )
+        .unwrap();
         issue_certificates(&layout, &config).unwrap();
         let next = CertificateAuthority::create(config.cluster_id().unwrap()).unwrap();
         std::fs::write(layout.ca().join("ca.pem"), next.cert_pem()).unwrap();

@@ -29,6 +29,8 @@ pub struct NewClusterSpec<'a> {
     pub nodes: usize,
     /// A cluster file that provides the addresses.
     pub config: Option<&'a Path>,
+    /// Assigned to the nodes in turn; ignored if `config` is set.
+    pub zones: &'a [String],
 }
 
 /// Creates the CA and the cluster file. The file is written last and marks the cluster as existing,
@@ -40,7 +42,7 @@ pub fn create_cluster(
     check_is_empty(layout)?;
     let mut config = match spec.config {
         Some(file) => ClusterConfig::load(file).map_err(CliError::usage)?,
-        None => config_with_free_ports(spec.name, spec.nodes)?,
+        None => config_with_free_ports(spec)?,
     };
     let id = config.cluster_id().unwrap_or_else(ClusterId::random);
     config.id = Some(id.to_string());
@@ -187,8 +189,27 @@ pub fn check_matches(
     Ok(())
 }
 
-/// Defines a cluster of `nodes` nodes on free loopback ports.
-fn config_with_free_ports(name: &str, nodes: usize) -> CliResult<ClusterConfig> {
+/// Checks that `--zones`, if given, matches the existing cluster.
+pub fn check_zones(
+    layout: &ClusterDirectory,
+    config: &ClusterConfig,
+    zones: &[String],
+) -> CliResult<()> {
+    let mut pairs = config.nodes.iter().zip(zones.iter().cycle());
+    if pairs.all(|(node, zone)| node.zone.as_ref() == Some(zone)) {
+        return Ok(());
+    }
+    Err(CliError::usage(format!(
+        "the existing cluster has other zones; omit --zones, or set each node's `zone` in {} and \
+         restart the nodes",
+        layout.config().display()
+    )))
+}
+
+/// Defines a cluster on free loopback ports.
+fn config_with_free_ports(spec: &NewClusterSpec<'_>) -> CliResult<ClusterConfig> {
+    let NewClusterSpec { name, nodes, zones, .. } = *spec;
+    let mut zones = zones.iter().cloned().cycle();
     // The sockets stay bound until the end, so that no port is picked twice.
     let mut held = Vec::with_capacity(nodes);
     let mut addresses = Vec::with_capacity(nodes);
@@ -196,7 +217,12 @@ fn config_with_free_ports(name: &str, nodes: usize) -> CliResult<ClusterConfig> 
         let (quic, udp) = bind_free_port(UdpSocket::bind)?;
         let (http, tcp) = bind_free_port(TcpListener::bind)?;
         held.push((udp, tcp));
-        addresses.push(NodeAddress { id, quic: quic.into(), http: http.into() });
+        addresses.push(NodeAddress {
+            id,
+            quic: quic.into(),
+            http: http.into(),
+            zone: zones.next(),
+        });
     }
     let (name, founders) = (name.to_owned(), Vec::new());
     Ok(ClusterConfig { name, id: None, admin_token_hash: None, founders, nodes: addresses })
@@ -222,7 +248,8 @@ mod tests {
     use super::*;
     use crate::exit::ExitCodes;
 
-    const THREE: NewClusterSpec<'_> = NewClusterSpec { name: "test", nodes: 3, config: None };
+    const THREE: NewClusterSpec<'_> =
+        NewClusterSpec { name: "test", nodes: 3, config: None, zones: &[] };
 
     #[test]
     fn a_new_cluster_has_an_id_free_ports_and_certificates() {

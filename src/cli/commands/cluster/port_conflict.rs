@@ -123,7 +123,7 @@ mod tests {
         for (address, table) in [(http, "tcp"), (quic, "udp")] {
             assert!(describe_holder(address, table).unwrap().starts_with(&me), "{table}");
         }
-        let node = NodeAddress { id: 2, quic: quic.into(), http: http.into() };
+        let node = NodeAddress { id: 2, quic: quic.into(), http: http.into(), zone: None };
         let error = check_free(&node).unwrap_err().message;
         assert!(error.contains(&format!("start n2: {http} is in use by {me}")), "{error}");
         drop(tcp);

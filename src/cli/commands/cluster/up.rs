@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use faasm_config::{ClusterConfig, MAX_NODES, NodeOptions, OtlpEndpoint};
+use faasm_config::{ClusterConfig, MAX_NODES, NodeOptions, OtlpEndpoint, parse_zone};
 use faasm_embedded::cache::artifact_cache_dir;
 use faasm_node::access;
 use faasm_telemetry::LogFormat;
@@ -46,6 +46,7 @@ Examples:
   faasm cluster up
   faasm cluster up --nodes 1 --data-dir /tmp/one
   faasm cluster up --config cluster/local.toml
+  faasm cluster up --nodes 6 --zones a,b,c
   faasm cluster up --web 8080
 
 Nodes that are already running are not affected; only stopped nodes are started.
@@ -55,6 +56,10 @@ pub struct UpArgs {
     #[arg(long, value_name = "N", conflicts_with = "config",
           value_parser = clap::value_parser!(u16).range(1..=MAX_NODES as i64))]
     nodes: Option<u16>,
+    /// Zones of a new cluster, which are assigned to its nodes in turn [default: none].
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = parse_zone,
+          conflicts_with = "config")]
+    zones: Vec<String>,
     /// File with the nodes and addresses of a new cluster [default: pick free ports].
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -149,10 +154,12 @@ fn prepare(layout: &ClusterDirectory, args: &UpArgs) -> CliResult<ClusterConfig>
     let config = if exists {
         let config = layout.load()?;
         create::check_matches(layout, &config, nodes, file)?;
+        create::check_zones(layout, &config, &args.zones)?;
         config
     } else {
         let nodes = nodes.unwrap_or(DEFAULT_NODES);
-        create::create_cluster(layout, &NewClusterSpec { name: "local", nodes, config: file })?
+        let spec = NewClusterSpec { name: "local", nodes, config: file, zones: &args.zones };
+        create::create_cluster(layout, &spec)?
     };
     create::issue_certificates(layout, &config)?;
     let is_in_options =

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use clap::{ArgGroup, Args};
 use faasm_config::{
     ClusterConfig, Host, HostPort, LocalAddresses, NodeConfig, NodeOptions, OtlpEndpoint,
+    parse_zone,
 };
 use faasm_node::process;
 use faasm_node::setup::{
@@ -82,6 +83,10 @@ pub struct NodeArgs {
     /// Replace this node, whose disk was lost. It is removed, and the joining node gets a new id.
     #[arg(long, value_name = "N", requires = "join")]
     replace: Option<NodeId>,
+    /// Zone of this node: a name for the nodes that may fail together, such as a rack. Replicas
+    /// and voters are spread over the zones [env: FAASM_ZONE] [default: its previous zone].
+    #[arg(long, value_name = "NAME", value_parser = parse_zone, conflicts_with = "temporary")]
+    zone: Option<String>,
     #[command(flatten)]
     listen: ListenArgs,
     /// Serve HTTP endpoints at this address; port 0 picks a free port [default: none].
@@ -191,6 +196,9 @@ fn config(globals: &GlobalArgs, args: &NodeArgs) -> CliResult<NodeConfig> {
     options.monitor.otlp = args.otlp.clone().or(options.monitor.otlp);
     options.web.address = args.web.or(options.web.address);
     options.artifact_cache.clone_from(&args.artifact_cache);
+    let inherited_zone = address::env_var("FAASM_ZONE").as_deref().map(parse_zone).transpose();
+    let inherited_zone =
+        inherited_zone.map_err(|error| CliError::usage(format!("FAASM_ZONE: {error}")))?;
     let Membership { cluster, node, bindings } = match (&args.config, args.id) {
         (Some(file), Some(id)) => {
             let mut membership = Membership::direct(load_cluster_file(file, id)?, id)?;
@@ -199,6 +207,9 @@ fn config(globals: &GlobalArgs, args: &NodeArgs) -> CliResult<NodeConfig> {
         }
         _ => load_or_create_membership(globals, args, &NodeDirectory::new(&data_dir))?,
     };
+    let listed_zone = cluster.node(node).and_then(|listed| listed.zone.clone());
+    options.placement.zone =
+        args.zone.clone().or(listed_zone).or(inherited_zone).or(options.placement.zone);
     let (http, quic) = bindings.sockets()?;
     let seeds = seeds(args, bindings.quic.advertised.port());
     options.addresses = LocalAddresses { http: Some(http), quic: Some(quic), seeds };
