@@ -21,6 +21,7 @@
 //! | [`audit`] | the audit log |
 //! | [`sessions`] | node liveness |
 //! | [`shards`] | the primary and the replicas of each state shard |
+//! | [`placement`] | zones, nearly full disks and the number of replicas |
 //! | [`locks`] | global locks and deadlock detection |
 //!
 //! To replicate a new kind of state, add a command in `src/wire`, a table with an `apply` method
@@ -45,6 +46,7 @@ mod machine;
 pub mod membership;
 pub mod metrics;
 mod pinned_versions;
+pub mod placement;
 pub mod protocol;
 mod published;
 mod raft;

@@ -22,12 +22,13 @@ use super::locks::table::{LockChange, LockTable};
 use super::membership::members::{MAX_NODES, MemberTable};
 use super::membership::users::UserTable;
 use super::membership::voters::{self, VoterHealthMap};
+use super::placement::table::PlacementTable;
 use super::protocol::table::ProtocolTable;
 use super::raft::dedup::{ProposalStatus, RecentResponses};
 use super::raft::group_config::GroupConfig;
 use super::rejection::{FunctionQuotaError, rejected};
 use super::secrets::table::SecretTable;
-use super::shards::table::{ShardChangeContext, ShardTable};
+use super::shards::table::ShardTable;
 
 /// The size limit of the function registry, which every node keeps in memory and every snapshot
 /// contains.
@@ -75,6 +76,7 @@ pub enum MachineChange {
     SessionEnded(SessionId),
     Members(Arc<MemberTable>),
     Protocol(Arc<ProtocolTable>),
+    Placement(Arc<PlacementTable>),
     Users(Arc<UserTable>),
     Secrets(Arc<SecretTable>),
     Audit(Arc<AuditTable>),
@@ -109,6 +111,7 @@ pub struct StateMachine {
     pub(super) audit: Arc<AuditTable>,
     pub(super) conf: GroupConfig,
     pub(super) protocol: Arc<ProtocolTable>,
+    pub(super) placement: Arc<PlacementTable>,
     pub(super) shards: Arc<ShardTable>,
     pub(super) locks: LockTable,
 }
@@ -171,7 +174,8 @@ impl StateMachine {
 
     /// The health of each node according to the replicated state, for choosing voters.
     pub fn node_health(&self) -> VoterHealthMap {
-        voters::node_health(&self.conf, &self.members, |node| self.session(node).is_some())
+        let live = |node| self.session(node).is_some();
+        voters::node_health(&self.conf, &self.members, &self.placement, live)
     }
 
     pub fn conf(&self) -> &GroupConfig {
@@ -283,6 +287,9 @@ impl StateMachine {
             }
             ConsensusCommand::ExpireSession { session } => self.expire_session(session, changes),
             ConsensusCommand::Protocol(command) => self.apply_protocol(id, *command, changes),
+            ConsensusCommand::Placement(command) => {
+                self.apply_placement(id.node, *command, changes)
+            }
             ConsensusCommand::Member(command) => {
                 self.apply_member_command(id.node, command, changes)
             }
@@ -321,8 +328,9 @@ impl StateMachine {
         };
         let context = self.shard_context(proposer, &live);
         if let Some(node) = leaving.filter(|node| self.members.get(*node).is_some())
-            && let Err(reason) = voters::check_removable(node, &self.conf, &self.node_health())
-                .and_then(|()| self.shards.check_removable(node, context))
+            && let Err(reason) =
+                voters::check_removable(node, &self.conf, &self.node_health(), context.replicas)
+                    .and_then(|()| self.shards.check_removable(node, context))
         {
             return rejected(reason);
         }
@@ -353,30 +361,7 @@ impl StateMachine {
         }
         self.nodes.retain(|node, _| *node == proposer || !members.was_removed(*node));
         self.update_shards(proposer, changes, ShardTable::retain_members);
-    }
-
-    fn shard_context<'a>(
-        &'a self,
-        proposer: NodeId,
-        live: &'a dyn Fn(NodeId) -> bool,
-    ) -> ShardChangeContext<'a> {
-        ShardChangeContext { members: &self.members, live, proposer }
-    }
-
-    fn update_shards<T>(
-        &mut self,
-        proposer: NodeId,
-        changes: &mut Vec<MachineChange>,
-        update: impl FnOnce(&mut ShardTable, ShardChangeContext<'_>) -> T,
-    ) -> T {
-        let mut shards = ShardTable::clone(&self.shards);
-        let live = |node| self.session(node).is_some();
-        let updated = update(&mut shards, self.shard_context(proposer, &live));
-        if shards != *self.shards {
-            self.shards = Arc::new(shards);
-            changes.push(MachineChange::Shards(self.shards.clone()));
-        }
-        updated
+        self.purge_placement(changes);
     }
 
     /// Releases the locks of the sessions that ended in `changes`.

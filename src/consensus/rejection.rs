@@ -7,7 +7,7 @@ use faasm_types::id::{FunctionKey, IdError, Name, NodeId};
 use faasm_util::plural::counted;
 use faasm_wire::InvalidSettings;
 use faasm_wire::consensus::CommandResponse;
-use faasm_wire::state::shards::{SHARD_REPLICAS, SHARDS, ShardId};
+use faasm_wire::state::shards::{SHARDS, ShardId};
 
 pub fn rejected(error: impl Error) -> CommandResponse {
     CommandResponse::Rejected(error.to_string())
@@ -72,8 +72,8 @@ pub enum ShardChangeError {
     LiveTarget(NodeId),
     #[error("dropping node {0} would break the quorum of {1}")]
     BreaksQuorum(NodeId, usize),
-    #[error("a shard must have 1 to {SHARD_REPLICAS} replicas")]
-    ReplicaCount,
+    #[error("a shard must have 1 to {0} replicas")]
+    ReplicaCount(usize),
     #[error("node {0} is not a member")]
     NotMember(NodeId),
     #[error("node {0} is listed twice")]

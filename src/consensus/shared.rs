@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use dashmap::DashMap;
 use faasm_types::id::{BlobHash, FunctionKey, NodeId};
+use faasm_util::zones::Topology;
 use faasm_wire::consensus::members::KeyHash;
 use faasm_wire::function::FunctionEntry;
 use faasm_wire::protocol::ClusterVersion;
@@ -22,6 +23,7 @@ use super::locks::shared::LocalLockTable;
 use super::machine::{LiveSession, MachineChange, StateMachine};
 use super::membership::members::MemberTable;
 use super::membership::users::UserTable;
+use super::placement::table::PlacementTable;
 use super::protocol::table::ProtocolTable;
 use super::published::PublishedVersions;
 use super::secrets::local::LocalSecrets;
@@ -39,6 +41,9 @@ pub struct LocalReplica {
     pub members: watch::Sender<Arc<MemberTable>>,
     pub users: watch::Sender<Arc<UserTable>>,
     pub shards: watch::Sender<Arc<ShardTable>>,
+    pub placement: ArcSwap<PlacementTable>,
+    /// Derived from the placement table.
+    pub topology: ArcSwap<Topology>,
     pub status: ArcSwap<RaftStatus>,
     pub protocol: watch::Sender<Arc<ProtocolTable>>,
     pub cluster_version: ClusterVersion,
@@ -67,6 +72,8 @@ impl LocalReplica {
             members: watch::Sender::new(Arc::default()),
             users: watch::Sender::new(Arc::default()),
             shards: watch::Sender::new(Arc::default()),
+            placement: ArcSwap::default(),
+            topology: ArcSwap::default(),
             status: ArcSwap::default(),
             protocol: watch::Sender::default(),
             cluster_version: ClusterVersion::default(),
@@ -182,6 +189,7 @@ impl LocalReplica {
                 }),
                 MachineChange::Members(members) => drop(self.members.send_replace(members)),
                 MachineChange::Protocol(table) => drop(self.protocol.send_replace(table)),
+                MachineChange::Placement(table) => self.set_placement(table),
                 MachineChange::Users(users) => drop(self.users.send_replace(users)),
                 MachineChange::Secrets(secrets) => self.secrets.set_table(secrets),
                 MachineChange::Audit(table) => self.audit.table.store(table),
@@ -203,6 +211,11 @@ impl LocalReplica {
             MachineChange::Users(_) => true,
             _ => false,
         }
+    }
+
+    fn set_placement(&self, table: Arc<PlacementTable>) {
+        self.topology.store(Arc::new(table.topology()));
+        self.placement.store(table);
     }
 
     fn rebuild_domains(&self) {
@@ -241,6 +254,7 @@ impl LocalReplica {
         self.sessions.store(Arc::new(sessions.collect()));
         self.members.send_replace(machine.members().clone());
         self.protocol.send_replace(machine.protocol.clone());
+        self.set_placement(machine.placement.clone());
         self.users.send_replace(machine.users().clone());
         self.secrets.set_table(machine.secrets.clone());
         self.audit.table.store(machine.audit.clone());

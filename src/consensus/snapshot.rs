@@ -17,6 +17,7 @@ use super::locks::table::{LockTable, LockTableSnapshot};
 use super::machine::{LiveSession, NodeRecord, StateMachine, registry_bytes};
 use super::membership::members::MemberTable;
 use super::membership::users::UserTable;
+use super::placement::table::PlacementTable;
 use super::protocol::table::ProtocolTable;
 use super::raft::dedup::RecentResponses;
 use super::raft::group_config::GroupConfig;
@@ -114,6 +115,7 @@ impl StateMachine {
             ("protocol", self.protocol.to_section()),
             ("secrets", self.secrets.section()),
             ("audit", self.audit.section()),
+            ("placement", self.placement.to_section()),
         ];
         sections.into_iter().filter_map(|(name, bytes)| Some((name.to_owned(), bytes?))).collect()
     }
@@ -125,6 +127,9 @@ impl StateMachine {
             "protocol" => ProtocolTable::from_section(bytes).map(|it| self.protocol = Arc::new(it)),
             "secrets" => SecretTable::from_section(bytes).map(|it| self.secrets = Arc::new(it)),
             "audit" => AuditTable::from_section(bytes).map(|it| self.audit = Arc::new(it)),
+            "placement" => {
+                PlacementTable::from_section(bytes).map(|it| self.placement = Arc::new(it))
+            }
             "token-scopes" => Arc::make_mut(&mut self.users).restore_scopes(bytes),
             // Ignoring a section would make this node's state diverge.
             _ => Err(InvalidMetadata::UnknownSection(name.to_owned())),

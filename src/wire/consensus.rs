@@ -3,6 +3,7 @@
 pub mod audit;
 pub mod locks;
 pub mod members;
+pub mod placement;
 pub mod secrets;
 
 use faasm_cipher::{CipherKey, KeyId};
@@ -11,6 +12,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::consensus::locks::{LockCommand, LockResponse};
 use crate::consensus::members::{KeyHash, MemberCommand};
+use crate::consensus::placement::PlacementCommand;
 use crate::function::{FunctionEntry, FunctionPut, VersionPut, VersionRelease};
 use crate::protocol::ProtocolCommand;
 use crate::state::shards::ShardCommand;
@@ -73,6 +75,8 @@ pub enum ConsensusCommand {
     /// Lets the registry drop a version that it has retained for actors. Requires protocol version
     /// 13.
     ReleaseVersion(Box<VersionRelease>),
+    /// Requires protocol version 14.
+    Placement(Box<PlacementCommand>),
 }
 
 /// The native code that an engine compiled from a module.

@@ -63,7 +63,8 @@ impl VoterPlanner {
             let to = voters::successor(self.me, raft.machine().conf(), &nodes);
             to.map_or(VoterPlan::NoChange, VoterPlan::TransferLeadership)
         } else {
-            voters::next_step(self.me, raft.machine().conf(), &nodes, self.replace_after)
+            let replicas = raft.machine().placement.replicas();
+            voters::next_step(self.me, raft.machine().conf(), &nodes, replicas, self.replace_after)
         };
         let blocked_reason = match &plan {
             VoterPlan::Wait(reason) => Some(reason.clone()),

@@ -5,6 +5,10 @@
 //! tolerating another failure. Draining and removed nodes are not counted. A voter that is
 //! draining, removed or down for too long is replaced by a healthy node.
 //!
+//! The voters are spread over the zones as replicas are. If one zone would have a majority of five
+//! voters but not of three, there are three, unless the cluster has five replicas to survive the
+//! loss of any two nodes.
+//!
 //! A plan never leads to a configuration without a live majority, keeps the target number of voters
 //! where it can, and makes no unnecessary changes.
 
@@ -12,8 +16,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use faasm_types::id::NodeId;
+use faasm_util::zones::{FailureDomain, ZoneId, spread, zone_limit};
 
 use super::members::MemberTable;
+use crate::placement::table::PlacementTable;
 use crate::raft::group_config::GroupConfig;
 use crate::rejection::{NoLiveMajority, NotRemovable};
 
@@ -33,6 +39,7 @@ pub struct VoterHealth {
     pub downtime: Duration,
     /// The number of unsuccessful attempts to transfer leadership to it.
     pub transfer_attempts: u32,
+    pub zone: Option<ZoneId>,
 }
 
 impl VoterHealth {
@@ -53,6 +60,7 @@ pub type VoterHealthMap = BTreeMap<NodeId, VoterHealth>;
 pub fn node_health(
     conf: &GroupConfig,
     members: &MemberTable,
+    placement: &PlacementTable,
     live: impl Fn(NodeId) -> bool,
 ) -> VoterHealthMap {
     let known = members.all().keys().copied().chain(conf.all());
@@ -67,6 +75,7 @@ pub fn node_health(
             caught_up: live,
             downtime: Duration::ZERO,
             transfer_attempts: 0,
+            zone: placement.zone(id).map(ZoneId::of),
         }
     };
     known.map(|id| (id, health(id))).collect()
@@ -102,19 +111,41 @@ pub fn target_voter_count(nodes: usize) -> usize {
     }
 }
 
-/// Plans the next step of the leader `me`. A voter that has been down for `replace_after` is
-/// replaced.
+/// The number of voters for nodes in these domains, in a cluster with this number of replicas.
+fn zoned_voter_count(domains: &[FailureDomain], replicas: usize) -> usize {
+    let count = target_voter_count(domains.len());
+    let survives_zone = |voters: usize| 2 * zone_limit(voters, domains.iter().copied()) < voters;
+    let prefers_fewer = count > replicas && !survives_zone(count) && survives_zone(replicas);
+    if prefers_fewer { replicas } else { count }
+}
+
+/// Whether the leader has no reason to change `voters` while all of `staying` are healthy.
+pub fn are_settled(
+    voters: &[NodeId],
+    staying: &[NodeId],
+    replicas: usize,
+    domain: impl Fn(NodeId) -> FailureDomain,
+) -> bool {
+    let domains: Vec<FailureDomain> = staying.iter().map(|id| domain(*id)).collect();
+    let mut preferred = staying.to_vec();
+    preferred.sort_by_key(|id| !voters.contains(id));
+    is_same_set(&spread(&preferred, zoned_voter_count(&domains, replicas), domain), voters)
+}
+
+/// Plans the next step of the leader `me`, in a cluster with this number of `replicas`. A voter
+/// that has been down for `replace_after` is replaced.
 pub fn next_step(
     me: NodeId,
     conf: &GroupConfig,
     nodes: &VoterHealthMap,
+    replicas: usize,
     replace_after: Duration,
 ) -> VoterPlan {
     let unknown = nodes.iter().find(|(id, node)| node.member && !conf.contains(**id));
     if let Some((id, _)) = unknown {
         return VoterPlan::Change(vec![VoterChange::Learner(*id)]);
     }
-    let voters = desired_voters(me, conf, nodes, replace_after);
+    let voters = desired_voters(me, conf, nodes, replicas, replace_after);
     debug_assert!(voters.len() <= MAX_VOTERS, "planned too many voters: {voters:?}");
     if voters.is_empty() || is_same_set(&voters, conf.voters()) {
         return match conf.learners().iter().find(|id| !health_of(nodes, **id).member) {
@@ -137,6 +168,7 @@ pub fn check_removable(
     node: NodeId,
     conf: &GroupConfig,
     nodes: &VoterHealthMap,
+    replicas: usize,
 ) -> Result<(), NotRemovable> {
     if !conf.is_voter(node) {
         return Ok(());
@@ -145,7 +177,7 @@ pub fn check_removable(
     check_live_majority(conf.voters(), nodes).map_err(reject)?;
     let mut after = nodes.clone();
     after.insert(node, VoterHealth { member: false, ..health_of(nodes, node) });
-    let voters = desired_voters(node, conf, &after, Duration::MAX);
+    let voters = desired_voters(node, conf, &after, replicas, Duration::MAX);
     check_live_majority(&voters, &after).map_err(reject)
 }
 
@@ -166,15 +198,19 @@ fn is_same_set(a: &[NodeId], b: &[NodeId]) -> bool {
 }
 
 /// Chooses the voters, in this order of preference: current voters that stay, healthy learners,
-/// voters that have been down for too long, and voters that are leaving.
+/// voters that have been down for too long, and voters that are leaving. Of the first two kinds,
+/// those that would crowd a zone are skipped.
 fn desired_voters(
     me: NodeId,
     conf: &GroupConfig,
     nodes: &VoterHealthMap,
+    replicas: usize,
     replace_after: Duration,
 ) -> Vec<NodeId> {
     let staying = nodes.iter().filter(|(_, node)| node.is_staying());
-    let target_count = target_voter_count(staying.clone().count());
+    let domain = |id: NodeId| FailureDomain::new(id, health_of(nodes, id).zone);
+    let domains: Vec<FailureDomain> = staying.clone().map(|(id, _)| domain(*id)).collect();
+    let target_count = zoned_voter_count(&domains, replicas);
     let mut kept: Vec<NodeId> =
         conf.voters().iter().copied().filter(|id| health_of(nodes, *id).is_staying()).collect();
     kept.sort_by_key(|id| (*id != me, !health_of(nodes, *id).live, *id));
@@ -186,7 +222,8 @@ fn desired_voters(
     let spare = spare.map(|(id, _)| *id);
     let is_replacement_pending = staying.clone().any(|(_, node)| node.live && !node.caught_up);
     let leaving = leaving_voters(me, conf, nodes, replace_after, is_replacement_pending);
-    let voters = old.into_iter().chain(spare).chain(lost).chain(leaving);
+    let preferred: Vec<NodeId> = old.into_iter().chain(spare).collect();
+    let voters = spread(&preferred, target_count, domain).into_iter().chain(lost).chain(leaving);
     let mut voters: Vec<NodeId> = voters.take(target_count).collect();
     // Voters are added in pairs, so that their number stays odd.
     if voters.len() > conf.voters().len() && voters.len().is_multiple_of(2) {

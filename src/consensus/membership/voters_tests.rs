@@ -8,6 +8,7 @@ const HEALTHY: VoterHealth = VoterHealth {
     caught_up: true,
     downtime: Duration::ZERO,
     transfer_attempts: 0,
+    zone: None,
 };
 
 fn ids(ids: &[u64]) -> Vec<NodeId> {
@@ -31,7 +32,7 @@ fn down(nodes: &mut VoterHealthMap, id: u64, seconds: u64) {
 }
 
 fn plan(leader: u64, conf: &GroupConfig, nodes: &VoterHealthMap) -> VoterPlan {
-    next_step(NodeId(leader), conf, nodes, REPLACE_AFTER)
+    next_step(NodeId(leader), conf, nodes, 3, REPLACE_AFTER)
 }
 
 fn voters(changes: &[u64]) -> VoterPlan {
@@ -134,14 +135,14 @@ fn no_change_loses_the_live_majority() {
     let mut nodes = all_healthy(5);
     down(&mut nodes, 4, 1);
     down(&mut nodes, 5, 1);
-    assert!(check_removable(NodeId(4), &group, &nodes).is_ok());
+    assert!(check_removable(NodeId(4), &group, &nodes, 3).is_ok());
     down(&mut nodes, 3, 1);
-    let reason = check_removable(NodeId(4), &group, &nodes).unwrap_err().to_string();
+    let reason = check_removable(NodeId(4), &group, &nodes, 3).unwrap_err().to_string();
     assert!(
         reason.contains("cannot remove node n4 now") && reason.contains("n3, n4, n5"),
         "{reason}"
     );
-    assert!(check_removable(NodeId(6), &group, &nodes).is_ok(), "it does not vote");
+    assert!(check_removable(NodeId(6), &group, &nodes, 3).is_ok(), "it does not vote");
 }
 
 /// From any configuration and any health of the nodes, each change keeps a live majority, promotes
@@ -172,29 +173,30 @@ fn random_configurations_converge() {
         if check_live_majority(group.voters(), &nodes).is_err() {
             continue;
         }
-        let converged = (0..30).any(|_| match next_step(leader, &group, &nodes, REPLACE_AFTER) {
-            VoterPlan::NoChange | VoterPlan::Wait(_) => true,
-            VoterPlan::TransferLeadership(to) => {
-                assert!(group.voters().contains(&to) && health_of(&nodes, to).is_healthy());
-                leader = to;
-                false
-            }
-            VoterPlan::Change(changes) => {
-                let new = apply(&group, &changes);
-                assert!(new.voters().contains(&leader), "seed {seed}: {group:?} {changes:?}");
-                assert!(
-                    check_live_majority(new.voters(), &nodes).is_ok(),
-                    "seed {seed}: {changes:?}"
-                );
-                let added = new.voters().iter().filter(|id| !group.voters().contains(id));
-                assert!(
-                    added.into_iter().all(|id| health_of(&nodes, *id).is_healthy()),
-                    "seed {seed}"
-                );
-                group = new;
-                false
-            }
-        });
+        let converged =
+            (0..30).any(|_| match next_step(leader, &group, &nodes, 3, REPLACE_AFTER) {
+                VoterPlan::NoChange | VoterPlan::Wait(_) => true,
+                VoterPlan::TransferLeadership(to) => {
+                    assert!(group.voters().contains(&to) && health_of(&nodes, to).is_healthy());
+                    leader = to;
+                    false
+                }
+                VoterPlan::Change(changes) => {
+                    let new = apply(&group, &changes);
+                    assert!(new.voters().contains(&leader), "seed {seed}: {group:?} {changes:?}");
+                    assert!(
+                        check_live_majority(new.voters(), &nodes).is_ok(),
+                        "seed {seed}: {changes:?}"
+                    );
+                    let added = new.voters().iter().filter(|id| !group.voters().contains(id));
+                    assert!(
+                        added.into_iter().all(|id| health_of(&nodes, *id).is_healthy()),
+                        "seed {seed}"
+                    );
+                    group = new;
+                    false
+                }
+            });
         assert!(converged, "seed {seed} does not converge: {group:?} {nodes:?}");
     }
 }
@@ -224,4 +226,54 @@ fn apply(group: &GroupConfig, changes: &[VoterChange]) -> GroupConfig {
         }
     }
     GroupConfig::new(voters, learners)
+}
+
+/// Node N is healthy, and in the zone that letter N names, or in none for `-`.
+fn zoned(layout: &str) -> VoterHealthMap {
+    let zone = |name: char| (name != '-').then(|| ZoneId::of(&name.to_string()));
+    let health = layout.chars().map(|name| VoterHealth { zone: zone(name), ..HEALTHY });
+    (1..).map(NodeId).zip(health).collect()
+}
+
+/// The voters that leader 1 arrives at, from the first three nodes.
+fn settled_voters(nodes: &VoterHealthMap, replicas: usize) -> Vec<NodeId> {
+    let choose = |voters: Vec<NodeId>| {
+        let learners = nodes.keys().copied().filter(|id| !voters.contains(id)).collect();
+        let group = GroupConfig::new(voters, learners);
+        desired_voters(NodeId(1), &group, nodes, replicas, REPLACE_AFTER)
+    };
+    let voters = choose(ids(&[1, 2, 3]));
+    assert_eq!(choose(voters.clone()), voters, "the choice is stable");
+    voters
+}
+
+#[test]
+fn no_zone_has_a_majority_of_the_voters_if_that_can_be_avoided() {
+    for (layout, replicas, expected) in [
+        ("aabc", 3, &[1, 3, 4][..]),
+        ("aaabbbccc", 3, &[1, 2, 4, 5, 7]),
+        ("aaab--", 3, &[1, 2, 4, 5, 6]),
+        ("aaab", 3, &[1, 2, 4]),
+        ("aaaabbb", 3, &[1, 2, 3, 5, 6]),
+        ("aaabc", 3, &[1, 4, 5]),
+        ("aaabc", 5, &[1, 2, 3, 4, 5]),
+    ] {
+        let nodes = zoned(layout);
+        assert_eq!(settled_voters(&nodes, replicas), ids(expected), "{layout}");
+        let all: Vec<NodeId> = nodes.keys().copied().collect();
+        let domain = |id| FailureDomain::new(id, nodes[&id].zone);
+        assert!(are_settled(&ids(expected), &all, replicas, domain), "{layout}");
+        assert!(!are_settled(&ids(&[1, 2, 3]), &all, replicas, domain), "{layout}");
+    }
+}
+
+#[test]
+fn a_lost_voter_is_replaced_from_its_own_zone_or_else_from_any() {
+    let mut nodes = zoned("abcac");
+    set(&mut nodes, 5, |node| node.draining = true);
+    down(&mut nodes, 3, 60);
+    assert_eq!(settled_voters(&nodes, 3), ids(&[1, 2, 4]));
+    let mut nodes = zoned("abcaabc");
+    down(&mut nodes, 3, 60);
+    assert_eq!(settled_voters(&nodes, 3), ids(&[1, 2, 4, 6, 7]));
 }

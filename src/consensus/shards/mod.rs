@@ -7,12 +7,18 @@
 //!
 //! | file | responsibility |
 //! |---|---|
-//! | `table` | the replicated table, and the rules for changing it |
-//! | `plan` | the placement of replicas and primaries on the available nodes |
+//! | `table`, `apply` | the replicated table, and the rules for changing it |
+//! | `plan` | the changes that lead to the planned placement |
+//! | `targets`, `shares` | the placement of replicas and primaries on the available nodes |
+//! | `health` | what the plan knows about each node |
 //! | `proposer` | when the leader proposes the next changes |
 //! | `handle` | the interface to the rest of the node |
 
+mod apply;
 pub(super) mod handle;
+mod health;
 pub mod plan;
 pub(super) mod proposer;
+mod shares;
 pub mod table;
+mod targets;

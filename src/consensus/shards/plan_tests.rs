@@ -4,6 +4,9 @@ use super::*;
 use crate::membership::members::MemberTable;
 use crate::shards::table::ShardChangeContext;
 
+#[path = "plan_zone_tests.rs"]
+mod zones;
+
 const REPLACE_AFTER: Duration = Duration::from_secs(60);
 
 fn healthy(all: impl IntoIterator<Item = u64>) -> ShardNodes {
@@ -15,6 +18,7 @@ fn healthy(all: impl IntoIterator<Item = u64>) -> ShardNodes {
 struct ShardPlanFixture {
     shards: ShardTable,
     members: MemberTable,
+    replicas: usize,
     /// Replicas copied during the last `settle`.
     copied: usize,
     handovers: usize,
@@ -38,13 +42,29 @@ impl ShardPlanFixture {
             admin,
             now_ms,
         });
-        Self { shards: ShardTable::default(), members, copied: 0, handovers: 0 }
+        Self { shards: ShardTable::default(), members, replicas: 3, copied: 0, handovers: 0 }
     }
 
     fn apply(&mut self, change: &ShardChange, nodes: &ShardNodes, proposer: NodeId) {
         let live = |node| nodes.get(&node).is_some_and(|node: &MemberHealth| node.live);
-        let judge = ShardChangeContext { members: &self.members, live: &live, proposer };
+        let judge = ShardChangeContext {
+            members: &self.members,
+            live: &live,
+            proposer,
+            replicas: self.replicas,
+        };
         self.shards.apply_change(change, judge).unwrap();
+    }
+
+    /// Applies the leader's next batch, and returns whether there was one.
+    fn run_leader(&mut self, nodes: &ShardNodes) -> bool {
+        let command = next_changes(&self.shards, nodes, self.replicas, REPLACE_AFTER, true);
+        let Some(command) = command else { return false };
+        assert!(command.changes.len() <= usize::from(SHARDS));
+        for change in &command.changes {
+            self.apply(change, nodes, NodeId(99));
+        }
+        true
     }
 
     /// Lets each primary admit a target, or hand over to the preferred primary.
@@ -78,12 +98,7 @@ impl ShardPlanFixture {
         (self.copied, self.handovers) = (0, 0);
         for _ in 0..50 {
             let before = self.shards.clone();
-            if let Some(command) = next_changes(&self.shards, nodes, REPLACE_AFTER, true) {
-                assert!(command.changes.len() <= usize::from(SHARDS));
-                for change in &command.changes {
-                    self.apply(change, nodes, NodeId(99));
-                }
-            }
+            self.run_leader(nodes);
             self.run_primaries(nodes);
             if self.shards == before {
                 return (self.copied, self.handovers);
@@ -117,9 +132,9 @@ impl ShardPlanFixture {
 #[test]
 fn shards_are_created_on_live_nodes_when_allowed() {
     let mut nodes = healthy(1..=3);
-    assert_eq!(next_changes(&ShardTable::default(), &nodes, REPLACE_AFTER, false), None);
+    assert_eq!(next_changes(&ShardTable::default(), &nodes, 3, REPLACE_AFTER, false), None);
     nodes.get_mut(&NodeId(3)).unwrap().live = false;
-    let command = next_changes(&ShardTable::default(), &nodes, REPLACE_AFTER, true).unwrap();
+    let command = next_changes(&ShardTable::default(), &nodes, 3, REPLACE_AFTER, true).unwrap();
     assert_eq!(command.changes.len(), usize::from(SHARDS));
     for change in &command.changes {
         let ShardStep::Create { targets } = &change.step else { panic!("{change:?}") };
@@ -149,7 +164,7 @@ fn from_one_node_to_seven_and_back_to_three_the_load_is_even_and_little_moves() 
         assert!(copied <= share, "{copied} copies for node {count}, whose share is {share}");
         assert!(handed <= 2 * owns, "{handed} of {owns} were handed over for node {count}");
         assert_eq!(
-            next_changes(&world.shards, &nodes, REPLACE_AFTER, true),
+            next_changes(&world.shards, &nodes, 3, REPLACE_AFTER, true),
             None,
             "the plan has converged"
         );
@@ -179,7 +194,7 @@ fn shards_fail_over_when_the_session_of_their_primary_ends() {
     let mut nodes = healthy(1..=3);
     world.settle(&nodes);
     nodes.get_mut(&NodeId(2)).unwrap().live = false;
-    let command = next_changes(&world.shards, &nodes, REPLACE_AFTER, true).unwrap();
+    let command = next_changes(&world.shards, &nodes, 3, REPLACE_AFTER, true).unwrap();
     let owned: Vec<_> =
         world.shards.iter().filter(|(_, s)| s.owner == NodeId(2)).map(|(id, _)| id).collect();
     for (id, shard) in world.shards.iter().filter(|(id, _)| owned.contains(id)) {
@@ -213,7 +228,7 @@ fn replicas_of_a_dead_node_move_to_a_spare() {
     world.settle(&nodes);
     let had = world.shards.iter().filter(|(_, s)| s.in_sync.contains(&NodeId(4))).count();
     *nodes.get_mut(&NodeId(4)).unwrap() =
-        MemberHealth { live: false, draining: false, downtime: REPLACE_AFTER };
+        MemberHealth { downtime: REPLACE_AFTER, ..MemberHealth::default() };
     assert_eq!(world.settle(&nodes).0, had);
     nodes.remove(&NodeId(4));
     assert_eq!(world.copies(&nodes), (128, 128));
@@ -226,7 +241,7 @@ fn the_replica_count_is_kept_when_too_few_nodes_are_live() {
     world.settle(&nodes);
     for id in [2, 3] {
         *nodes.get_mut(&NodeId(id)).unwrap() =
-            MemberHealth { live: false, draining: false, downtime: 2 * REPLACE_AFTER };
+            MemberHealth { downtime: 2 * REPLACE_AFTER, ..MemberHealth::default() };
     }
     world.settle(&nodes);
     for (_, shard) in world.shards.iter() {

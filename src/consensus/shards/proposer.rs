@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use faasm_types::id::NodeId;
+use faasm_util::zones::ZoneId;
 use faasm_wire::consensus::RequestId;
 use faasm_wire::state::shards::ShardCommand;
 
@@ -54,6 +55,7 @@ impl ShardProposer {
                 MachineChange::SessionOpened(_)
                     | MachineChange::SessionEnded(_)
                     | MachineChange::Members(_)
+                    | MachineChange::Placement(_)
                     | MachineChange::Shards(_)
             )
         });
@@ -72,7 +74,8 @@ impl ShardProposer {
         let nodes = self.node_health(machine, now);
         let all_live = nodes.values().all(|node| node.live);
         let can_create = all_live || now.saturating_duration_since(since) >= CREATE_GRACE_PERIOD;
-        plan::next_changes(machine.shards(), &nodes, self.replace_after, can_create)
+        let replicas = machine.placement.replicas();
+        plan::next_changes(machine.shards(), &nodes, replicas, self.replace_after, can_create)
     }
 
     /// Records that a batch was proposed with this id.
@@ -88,7 +91,15 @@ impl ShardProposer {
             let live = machine.session(*id).is_some();
             let since = if live { now } else { *self.down_since.entry(*id).or_insert(now) };
             let downtime = now.saturating_duration_since(since);
-            (*id, MemberHealth { live, draining: member.draining, downtime })
+            let health = MemberHealth {
+                live,
+                draining: member.draining,
+                downtime,
+                zone: machine.placement.zone(*id).map(ZoneId::of),
+                nearly_full: machine.placement.is_nearly_full(*id),
+                awaits_report: machine.awaits_report(*id),
+            };
+            (*id, health)
         };
         members.iter().map(health).collect()
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use faasm_types::id::NodeId;
 use faasm_wire::MalformedMessage;
 use faasm_wire::state::shards::{
-    SHARD_REPLICAS, SHARDS, ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep,
+    SHARDS, ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep,
 };
 
 use crate::membership::members::MemberTable;
@@ -25,6 +25,8 @@ pub struct ShardChangeContext<'a> {
     /// Whether a node has a live session.
     pub live: &'a dyn Fn(NodeId) -> bool,
     pub proposer: NodeId,
+    /// The cluster's number of replicas, which limits the targets of a shard.
+    pub replicas: usize,
 }
 
 impl ShardTable {
@@ -193,7 +195,7 @@ fn create_shard(
     context: ShardChangeContext<'_>,
 ) -> Result<ShardEntry, ShardChangeError> {
     check_targets(targets, context)?;
-    let owner = *targets.first().ok_or(ShardChangeError::ReplicaCount)?;
+    let owner = *targets.first().ok_or(ShardChangeError::ReplicaCount(context.replicas))?;
     let (in_sync, targets) = (targets.to_vec(), targets.to_vec());
     Ok(ShardEntry { epoch: 1, revision: 1, owner, in_sync, targets })
 }
@@ -264,8 +266,8 @@ fn check_targets(
     targets: &[NodeId],
     context: ShardChangeContext<'_>,
 ) -> Result<(), ShardChangeError> {
-    if targets.is_empty() || targets.len() > SHARD_REPLICAS {
-        return Err(ShardChangeError::ReplicaCount);
+    if targets.is_empty() || targets.len() > context.replicas {
+        return Err(ShardChangeError::ReplicaCount(context.replicas));
     }
     for (index, node) in targets.iter().enumerate() {
         if context.members.get(*node).is_none() {

@@ -60,8 +60,12 @@ impl ShardsFixture {
         step: ShardStep,
     ) -> Result<(), ShardChangeError> {
         let live = |node| !self.down.contains(&node);
-        let context =
-            ShardChangeContext { members: &self.members, live: &live, proposer: n(proposer) };
+        let context = ShardChangeContext {
+            members: &self.members,
+            live: &live,
+            proposer: n(proposer),
+            replicas: 3,
+        };
         self.shards
             .apply_change(&ShardChange { shard: ONE, expected_revision: revision, step }, context)
     }
@@ -69,7 +73,8 @@ impl ShardsFixture {
     fn remove(&mut self, node: u64) {
         self.members.apply(MemberCommand::Remove { node: n(node) });
         let live = |node| !self.down.contains(&node);
-        let context = ShardChangeContext { members: &self.members, live: &live, proposer: n(1) };
+        let context =
+            ShardChangeContext { members: &self.members, live: &live, proposer: n(1), replicas: 3 };
         self.shards.remove(n(node), context);
     }
 }

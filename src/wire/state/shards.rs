@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The number of shards in a cluster. It can never change, because it determines where keys are
 /// stored.
 pub const SHARDS: u16 = 128;
-/// The number of replicas of a shard, if the cluster has that many nodes.
+/// The default number of replicas of a shard, if the cluster has that many nodes.
 pub const SHARD_REPLICAS: usize = 3;
 /// Maximum length of a key, in bytes.
 pub const MAX_KEY: usize = 512;
