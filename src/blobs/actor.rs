@@ -21,9 +21,10 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
+use super::BlobError;
+use super::members::BlobPlacement;
 use super::repair::{ROUND_INTERVAL, RepairEffect, RepairEvent, RepairPlan, RepairTask};
 use super::round::RepairRounds;
-use super::{BlobError, rendezvous};
 
 /// How often the actor polls the membership, for which there are no change notifications.
 const MEMBERSHIP_POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -101,7 +102,7 @@ struct RepairState {
     plan: RepairPlan,
     rounds: RepairRounds,
     /// `None` until the first poll, which therefore reports a change.
-    members: Option<Vec<NodeId>>,
+    members: Option<BlobPlacement>,
     reclassified_at: Instant,
     watch: AbortHandle,
     task: Option<AbortHandle>,
@@ -204,21 +205,19 @@ impl RepairState {
     /// Returns whether the membership changed. Reclassifies the local blobs if so, and also every
     /// minute, because a change that is reverted between two polls goes unnoticed.
     async fn poll_membership(&mut self) -> bool {
-        let nodes = self.rounds.members.all();
-        let changed = self.members.as_ref() != Some(&nodes);
+        let placement = self.rounds.members.placement();
+        let changed = self.members.as_ref() != Some(&placement);
         if !changed && self.reclassified_at.elapsed() < ROUND_INTERVAL {
             return false;
         }
         self.reclassified_at = Instant::now();
         let RepairRounds { members, local, .. } = &self.rounds;
         if changed {
-            tracing::info!(members = ?nodes, "the set of nodes that store blobs changed");
+            let BlobPlacement { nodes, copies, .. } = &placement;
+            tracing::info!(members = ?nodes, copies, "the placement of blobs changed");
         }
-        let is_target = |hash: &_| {
-            rendezvous::targets(hash, &nodes, members.replication_factor).contains(&members.me)
-        };
-        local.reclassify(is_target).await;
-        self.members = Some(nodes);
+        local.reclassify(|hash: &_| placement.targets(hash).contains(&members.me)).await;
+        self.members = Some(placement);
         changed
     }
 }

@@ -12,7 +12,7 @@ use tokio::time::timeout_at;
 use super::blocking::blocking;
 use super::bucket_store::BucketStore;
 use super::store::BlobStore;
-use super::{BlobBackend, BlobError, Blobs, rendezvous};
+use super::{BlobBackend, BlobError, Blobs};
 
 /// The number of objects whose existence is checked at once.
 const CONCURRENT_LOOKUPS: usize = 16;
@@ -42,6 +42,9 @@ pub struct BlobCensus {
     /// The blobs that neither the bucket nor a live member has, and those that a draining member
     /// cannot hand over because all their targets are down. The counts exclude them.
     pub not_found: BTreeSet<BlobHash>,
+    /// For each set of subjects, the number of blobs whose confirmed targets they are. It excludes
+    /// the blobs in `not_found`, and is empty with a bucket.
+    pub holders: BTreeMap<Vec<NodeId>, usize>,
 }
 
 impl Blobs {
@@ -54,7 +57,8 @@ impl Blobs {
     ) -> Result<BlobCensus, BlobError> {
         match &self.backend {
             BlobBackend::Nodes(store, _) => {
-                let Assignment { by_subject, offline } = assign(store, needed, nodes).await?;
+                let Assignment { by_subject, by_blob, offline } =
+                    assign(store, needed, nodes).await?;
                 let queries = by_subject.into_iter().map(|(node, hashes)| async move {
                     (node, lacking_on(store, node, &hashes, deadline).await)
                 });
@@ -68,6 +72,13 @@ impl Blobs {
                 active.retain(|node| nodes.storing.contains(node));
                 not_found.extend(without_replica(store, offline, &active, deadline).await);
                 let mut census = BlobCensus { not_found, searching, ..BlobCensus::default() };
+                for (hash, mut holders) in by_blob {
+                    if !census.not_found.contains(&hash) {
+                        holders.retain(|node| !lacking[node].contains(&hash));
+                        holders.sort_unstable();
+                        *census.holders.entry(holders).or_default() += 1;
+                    }
+                }
                 for (node, hashes) in lacking {
                     let count = hashes.difference(&census.not_found).count();
                     if count > 0 {
@@ -92,7 +103,7 @@ impl Blobs {
     /// Whether the settings provide for a copy of each blob that survives the loss of any node.
     pub fn is_replicated(&self) -> bool {
         match &self.backend {
-            BlobBackend::Nodes(store, _) => store.members.replication_factor > 1,
+            BlobBackend::Nodes(store, _) => store.members.placement().copies > 1,
             BlobBackend::Bucket(_) => true,
         }
     }
@@ -102,6 +113,8 @@ impl Blobs {
 #[derive(Default)]
 struct Assignment {
     by_subject: BTreeMap<NodeId, Vec<BlobHash>>,
+    /// The subjects among the targets of each blob.
+    by_blob: Vec<(BlobHash, Vec<NodeId>)>,
     /// The blobs whose targets are all down.
     offline: BTreeSet<BlobHash>,
 }
@@ -111,17 +124,20 @@ async fn assign(
     needed: BTreeSet<BlobHash>,
     nodes: &CensusNodes,
 ) -> Result<Assignment, BlobError> {
-    let (nodes, copies) = (nodes.clone(), store.members.replication_factor);
+    let placement = store.members.placement_on(nodes.storing.clone());
+    let nodes = nodes.clone();
     blocking(store.local.runtime(), move || {
         let mut assignment = Assignment::default();
         for hash in needed {
-            let targets = rendezvous::targets(&hash, &nodes.storing, copies);
+            let mut targets = placement.targets(&hash);
             if !targets.is_empty() && !targets.iter().any(|node| nodes.live.contains(node)) {
                 assignment.offline.insert(hash);
             }
-            for node in targets.into_iter().filter(|node| nodes.subjects.contains(node)) {
-                assignment.by_subject.entry(node).or_default().push(hash);
+            targets.retain(|node| nodes.subjects.contains(node));
+            for node in &targets {
+                assignment.by_subject.entry(*node).or_default().push(hash);
             }
+            assignment.by_blob.push((hash, targets));
         }
         Ok(assignment)
     })

@@ -87,7 +87,7 @@ pub use census::{BlobCensus, CensusNodes};
 use credentials::S3Credentials;
 pub use marker::BucketMarker;
 use members::BlobMembers;
-pub use members::BlobNodes;
+pub use members::{BlobNodes, BlobTopology};
 pub use pins::BlobPins;
 use pins::PinTable;
 pub use round::MissingReplicas;
@@ -147,6 +147,8 @@ pub struct BlobSetup {
     pub net: Net,
     /// Returns the members that store blobs; polled continually.
     pub nodes: BlobNodes,
+    /// Polled likewise.
+    pub topology: BlobTopology,
 }
 
 /// How often a leaving node checks whether the other nodes have its blobs.
@@ -174,7 +176,7 @@ impl Blobs {
     /// Fails with [`BlobError::Io`] if the directory is unusable, and with [`BlobError::Bucket`] if
     /// the bucket is.
     pub async fn start(setup: BlobSetup) -> Result<Self, BlobError> {
-        let BlobSetup { me, cluster, dir, options, bucket_transfers, net, nodes } = setup;
+        let BlobSetup { me, cluster, dir, options, bucket_transfers, net, nodes, topology } = setup;
         let runtime = net.runtime().clone();
         if let Some(s3) = &options.s3 {
             let bucket = BlobBucket::open(s3, &S3Credentials::load(s3, &runtime)?)?;
@@ -197,7 +199,7 @@ impl Blobs {
                 pins: Arc::default(),
             });
         }
-        let members = BlobMembers::new(me, options.copies, nodes);
+        let members = BlobMembers::new(me, options.copies, nodes, topology);
         let store =
             BlobStore::start(members, dir, &options, Arc::new(net.clone()), runtime).await?;
         let server = BlobServer::new(store.local.clone(), transfer::REPLY_TIMEOUT);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use faasm_types::id::{BlobHash, NodeId};
+use faasm_util::zones::Topology;
 
 use super::index::BlobRole;
 use super::rendezvous;
@@ -11,18 +12,49 @@ use super::rendezvous;
 /// Returns the current members that should store blobs, excluding those that are leaving.
 pub type BlobNodes = Arc<dyn Fn() -> Vec<NodeId> + Send + Sync>;
 
+/// Returns the current zones of the members, and the cluster's number of replicas.
+pub type BlobTopology = Arc<dyn Fn() -> Arc<Topology> + Send + Sync>;
+
+/// Everything that determines the targets of a blob, at one instant.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BlobPlacement {
+    pub nodes: Vec<NodeId>,
+    pub copies: usize,
+    topology: Arc<Topology>,
+}
+
+impl BlobPlacement {
+    /// The nodes that should store a blob, in order of preference.
+    pub fn targets(&self, hash: &BlobHash) -> Vec<NodeId> {
+        rendezvous::targets(hash, &self.nodes, self.copies, &self.topology)
+    }
+}
+
 /// Cheap to clone.
 #[derive(Clone)]
 pub struct BlobMembers {
     pub me: NodeId,
-    pub replication_factor: usize,
+    /// The setting `blobs.copies`.
+    copies: usize,
     nodes: BlobNodes,
+    topology: BlobTopology,
     leaving: Arc<AtomicBool>,
 }
 
 impl BlobMembers {
-    pub fn new(me: NodeId, replication_factor: usize, nodes: BlobNodes) -> Self {
-        Self { me, replication_factor, nodes, leaving: Arc::default() }
+    pub fn new(me: NodeId, copies: usize, nodes: BlobNodes, topology: BlobTopology) -> Self {
+        Self { me, copies, nodes, topology, leaving: Arc::default() }
+    }
+
+    pub fn placement(&self) -> BlobPlacement {
+        self.placement_on(self.all())
+    }
+
+    /// The placement if these were the members.
+    pub fn placement_on(&self, nodes: Vec<NodeId>) -> BlobPlacement {
+        let topology = (self.topology)();
+        let copies = topology.raised_replicas.map_or(self.copies, |it| it.max(self.copies));
+        BlobPlacement { nodes, copies, topology }
     }
 
     /// The sorted members. This node is always included unless it is leaving, so that an incomplete
@@ -42,9 +74,9 @@ impl BlobMembers {
         self.leaving.store(leaving, Ordering::SeqCst);
     }
 
-    /// The nodes that should store a blob, in rendezvous order.
+    /// The nodes that should store a blob, in order of preference.
     pub fn targets(&self, hash: &BlobHash) -> Vec<NodeId> {
-        rendezvous::targets(hash, &self.all(), self.replication_factor)
+        self.placement().targets(hash)
     }
 
     /// The role of a blob on this node, unless it was stored as a cache entry.
@@ -55,7 +87,10 @@ impl BlobMembers {
     /// The peers that may have a blob: first its targets, then the other members, and then
     /// connected nodes that are not members.
     pub fn sources(&self, hash: &BlobHash, connected: &[NodeId]) -> Vec<NodeId> {
-        let mut ranked = rendezvous::ranked(hash, &self.all());
+        let placement = self.placement();
+        let targets = placement.targets(hash);
+        let mut ranked = rendezvous::ranked(hash, &placement.nodes);
+        ranked.sort_by_key(|node| !targets.contains(node));
         let others = connected.iter().filter(|node| !ranked.contains(node));
         let others: Vec<NodeId> = others.copied().collect();
         ranked.extend(others);

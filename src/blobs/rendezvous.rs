@@ -2,17 +2,28 @@
 
 use faasm_types::id::{BlobHash, NodeId};
 use faasm_util::rendezvous;
+use faasm_util::zones::{self, Topology};
 
 /// The distinct `nodes`, in descending order of their weight for this blob.
 pub fn ranked(hash: &BlobHash, nodes: &[NodeId]) -> Vec<NodeId> {
     rendezvous::ranked(nodes.iter().copied(), |node| weight(hash, node))
 }
 
-/// The first `copies` nodes of [`ranked`], but at least one.
-pub fn targets(hash: &BlobHash, nodes: &[NodeId], copies: usize) -> Vec<NodeId> {
+/// The first `copies` nodes of [`ranked`], but at least one. A node is skipped if it would crowd a
+/// zone, or if its disk is nearly full and another node can take its place.
+pub fn targets(
+    hash: &BlobHash,
+    nodes: &[NodeId],
+    copies: usize,
+    topology: &Topology,
+) -> Vec<NodeId> {
     let mut ranked = ranked(hash, nodes);
-    ranked.truncate(copies.max(1));
-    ranked
+    ranked.sort_by_key(|node| topology.nearly_full.contains(node));
+    if topology.zones.is_empty() {
+        ranked.truncate(copies.max(1));
+        return ranked;
+    }
+    zones::spread(&ranked, copies.max(1), |node| topology.domain(node))
 }
 
 pub fn weight(hash: &BlobHash, node: NodeId) -> u64 {
@@ -21,9 +32,16 @@ pub fn weight(hash: &BlobHash, node: NodeId) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use faasm_util::zones::ZoneId;
+
     use super::*;
 
     const BLOBS: u32 = 20_000;
+
+    /// The targets in a cluster without zones.
+    fn targets(hash: &BlobHash, nodes: &[NodeId], copies: usize) -> Vec<NodeId> {
+        super::targets(hash, nodes, copies, &Topology::default())
+    }
 
     fn nodes(n: u64) -> Vec<NodeId> {
         (1..=n).map(NodeId).collect()
@@ -70,6 +88,26 @@ mod tests {
         let hash = BlobHash::of(b"x");
         let shuffled = [NodeId(3), NodeId(1), NodeId(3), NodeId(2)];
         assert_eq!(ranked(&hash, &nodes(3)), ranked(&hash, &shuffled));
+    }
+
+    #[test]
+    fn every_zone_has_a_minority_of_the_replicas_even_if_a_disk_is_nearly_full() {
+        let nodes = nodes(7);
+        let zones = ["a", "a", "a", "a", "b", "b", "c"].map(ZoneId::of);
+        let topology = Topology {
+            zones: nodes.iter().copied().zip(zones).collect(),
+            nearly_full: [NodeId(1), NodeId(7)].into(),
+            raised_replicas: None,
+        };
+        for (hash, copies) in blobs().take(200).zip([3, 5].into_iter().cycle()) {
+            let targets = super::targets(&hash, &nodes, copies, &topology);
+            assert_eq!(targets.len(), copies);
+            assert!(!targets.contains(&NodeId(1)), "its zone has nodes with free space");
+            for zone in zones {
+                let inside = targets.iter().filter(|node| topology.zone(**node) == Some(zone));
+                assert!(2 * inside.count() < copies, "{targets:?}");
+            }
+        }
     }
 
     #[test]

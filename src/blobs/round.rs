@@ -8,7 +8,7 @@ use faasm_types::id::{BlobHash, NodeId};
 use faasm_wire::blobs::MAX_HAVE_HASHES;
 
 use super::local::LocalBlobs;
-use super::members::BlobMembers;
+use super::members::{BlobMembers, BlobPlacement};
 use super::remote::RemoteBlobs;
 use super::transfer_error::TransferError;
 use super::{metrics, rendezvous, transfer};
@@ -71,8 +71,8 @@ impl RepairRounds {
         let mut failures = RepairFailures::default();
         let mut page = self.local.list_after(None, MAX_HAVE_HASHES);
         while let Some(last) = page.last().copied() {
-            let nodes = self.members.all();
-            page.retain(|hash| self.targets(hash, &nodes).contains(&peer));
+            let placement = self.members.placement();
+            page.retain(|hash| placement.targets(hash).contains(&peer));
             self.send_lacking(peer, page, &mut failures).await;
             if failures.should_skip(peer) {
                 break;
@@ -88,14 +88,14 @@ impl RepairRounds {
         let mut failures = RepairFailures::default();
         let mut page = self.local.list_surplus_after(None, MAX_HAVE_HASHES);
         while let Some(last) = page.last().copied() {
-            let nodes = self.members.all();
+            let placement = self.members.placement();
             let mut remaining = BTreeSet::<BlobHash>::new();
-            for (peer, hashes) in self.group_by_target(&page, &nodes) {
+            for (peer, hashes) in self.group_by_target(&page, &placement) {
                 remaining.extend(self.send_lacking(peer, hashes, &mut failures).await);
             }
             for hash in page.iter().filter(|hash| !remaining.contains(*hash)) {
                 // If the membership has changed in the meantime, the blob has other targets.
-                if self.members.targets(hash) == self.targets(hash, &nodes) {
+                if self.members.targets(hash) == placement.targets(hash) {
                     self.local.settle(hash).await;
                 }
             }
@@ -110,9 +110,9 @@ impl RepairRounds {
         let mut blobs = 0;
         let mut page = self.local.list_after(None, MAX_HAVE_HASHES);
         while let Some(last) = page.last().copied() {
-            let nodes = self.members.all();
+            let placement = self.members.placement();
             let mut missing = BTreeSet::<BlobHash>::new();
-            for (peer, hashes) in self.group_by_target(&page, &nodes) {
+            for (peer, hashes) in self.group_by_target(&page, &placement) {
                 missing.extend(self.lacking(peer, hashes, &mut failures).await);
             }
             blobs += missing.len();
@@ -121,19 +121,15 @@ impl RepairRounds {
         MissingReplicas { blobs, reasons: failures.into_reasons() }
     }
 
-    fn targets(&self, hash: &BlobHash, nodes: &[NodeId]) -> Vec<NodeId> {
-        rendezvous::targets(hash, nodes, self.members.replication_factor)
-    }
-
     /// Groups blobs by their targets, excluding this node.
     fn group_by_target(
         &self,
         page: &[BlobHash],
-        nodes: &[NodeId],
+        placement: &BlobPlacement,
     ) -> BTreeMap<NodeId, Vec<BlobHash>> {
         let mut by_target: BTreeMap<NodeId, Vec<BlobHash>> = BTreeMap::new();
         for hash in page {
-            for node in self.targets(hash, nodes).into_iter().filter(|n| *n != self.members.me) {
+            for node in placement.targets(hash).into_iter().filter(|n| *n != self.members.me) {
                 by_target.entry(node).or_default().push(*hash);
             }
         }

@@ -227,7 +227,7 @@ impl FabricCluster {
     pub async fn up(&mut self, me: NodeId) {
         let list = self.members.clone();
         let nodes = Arc::new(move || list.lock().clone());
-        let members = BlobMembers::new(me, self.options.copies, nodes);
+        let members = BlobMembers::new(me, self.options.copies, nodes, Arc::new(Arc::default));
         let port = Arc::new(FabricPort { me, fabric: self.fabric.clone() });
         let store = BlobStore::start(members, self.dir(me), &self.options, port, Handle::current())
             .await
