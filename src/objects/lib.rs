@@ -1,7 +1,7 @@
 //! Immutable objects, which stay in the cluster and pass between calls by reference.
 //!
 //! The store resembles Ray's: an object is created where it is produced, readers fetch and cache it,
-//! and it shares the fate of an owner. It differs in that an object has two replicas instead of a
+//! and it shares the fate of an owner. It differs in that an object has replicas instead of a
 //! lineage, that nobody counts references, and that there is no directory. The first replica is on
 //! the node that the reference names, and others are placed by rendezvous hashing.
 //!
@@ -54,6 +54,7 @@ use self::cache::LocalObject;
 pub use self::client::{ObjectClient, ObjectWriter, SessionHold, UserObjects};
 pub use self::error::ObjectError;
 use self::holds::DisconnectedSessions;
+use self::placement::ObjectPlacement;
 pub use self::reader::{ObjectReader, READ_AHEAD_BYTES};
 pub use self::replication::ObjectCensus;
 use self::storage::ObjectStorage;
@@ -137,7 +138,20 @@ impl Objects {
 
     /// The nodes that probably have a replica, starting with the most likely. Sends no message.
     pub fn likely_holders(&self, object: &ObjectRef) -> Vec<NodeId> {
-        placement::likely_holders(object, &self.eligible_holders())
+        self.placement().likely_holders(object)
+    }
+
+    /// The number of replicas of an object, if there are that many nodes.
+    pub fn replicas(&self) -> usize {
+        self.placement().replicas()
+    }
+
+    fn placement(&self) -> ObjectPlacement {
+        self.placement_on(self.eligible_holders())
+    }
+
+    fn placement_on(&self, eligible: Vec<ObjectHolder>) -> ObjectPlacement {
+        ObjectPlacement { eligible, topology: self.node.consensus.topology() }
     }
 
     /// The processes whose replicas count: those with a session that are not about to leave.

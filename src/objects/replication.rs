@@ -1,4 +1,4 @@
-//! Gives every object two replicas: when it is put, and again when a holder is lost, drains or stops.
+//! Gives every object its replicas: when it is put, and again when a holder is lost, drains or stops.
 //! Each holder repairs its own objects.
 
 use std::collections::BTreeMap;
@@ -16,10 +16,11 @@ use futures_util::{StreamExt, stream};
 
 use super::cache::LocalObject;
 use super::error::ObjectError;
+use super::placement::ObjectPlacement;
 use super::service::{READ_AHEAD_CHUNKS, RETRY_INTERVAL};
 use super::storage::SMALL_OBJECT_BYTES;
 use super::table::{ObjectEntry, ObjectRole};
-use super::{Objects, metrics as names, placement};
+use super::{Objects, metrics as names};
 
 /// How long a put waits for unreachable nodes to return or to lose their sessions.
 const PUT_RETRY_TIMEOUT: Duration = Duration::from_secs(20);
@@ -91,19 +92,19 @@ impl Objects {
         if let Some(entry) = self.node.table.lock().replica(key) {
             entry.role = role;
             // The members are read under the lock, so the scan after a later change sees this role.
-            let is_lacking = entry.missing(&self.eligible_holders()) > 0;
+            let is_lacking = entry.missing(&self.placement()) > 0;
             self.node.needs_repair.fetch_or(is_lacking, Ordering::Relaxed);
         }
     }
 
     pub(super) async fn keep_replicated(&self) {
-        let mut repaired_for = Vec::new();
+        let mut repaired_for = ObjectPlacement::default();
         loop {
             tokio::time::sleep(REPAIR_INTERVAL).await;
             if !self.node.consensus.session_is_live() {
                 continue;
             }
-            let previous = std::mem::replace(&mut repaired_for, self.eligible_holders());
+            let previous = std::mem::replace(&mut repaired_for, self.placement());
             let is_needed = self.node.needs_repair.swap(false, Ordering::Relaxed);
             if (is_needed || previous != repaired_for) && !self.repair().await {
                 tokio::time::sleep(REPAIR_BACKOFF).await;
@@ -113,8 +114,8 @@ impl Objects {
 
     /// Tries once to create each missing replica. Returns whether there was no error.
     async fn repair(&self) -> bool {
-        let eligible = self.eligible_holders();
-        let lacking = self.node.table.lock().under_replicated(&eligible);
+        let placement = self.placement();
+        let lacking = self.node.table.lock().under_replicated(&placement);
         let (small, large) =
             lacking.into_iter().partition(|key| key.object.len <= SMALL_OBJECT_BYTES);
         let repairs = |keys: Vec<ObjectKey>| stream::iter(keys).map(|key| self.repair_object(key));
@@ -151,19 +152,20 @@ impl Objects {
     /// Offers an object to one node after another, until it has enough replicas. Nodes that are
     /// stopping do not cause an error.
     async fn replicate(&self, key: &ObjectKey) -> Result<(), ObjectError> {
-        let eligible = self.eligible_holders();
+        let placement = self.placement();
         let (mut order, body) = self.offer(key).await?;
         // A node that has just started may not know the other members yet.
         let has_session = self.node.consensus.session_is_live();
         let mut failure = (!has_session).then_some(ObjectError::NoSession);
         let is_complete = |order: &ReplicateObject| match order.is_repair {
-            true => placement::missing(&order.holders, &eligible) == 0,
-            false => order.holders.len() >= placement::REPLICAS,
+            true => placement.missing(&order.holders) == 0,
+            false => order.holders.len() >= placement.replicas(),
         };
-        let mut candidates =
-            placement::candidates(&key.object, &order.holders, &eligible).into_iter();
+        let mut candidates = placement.candidates(&key.object, &order.holders).into_iter();
         while !is_complete(&order) {
-            let Some(target) = candidates.find(|it| it.node != self.node.me.node) else {
+            let is_useful = |it: &_| !order.is_repair || placement.is_useful(&order.holders, it);
+            let Some(target) = candidates.find(|it| it.node != self.node.me.node && is_useful(it))
+            else {
                 return failure.map_or(Ok(()), Err);
             };
             let request = ObjectRequest::Replicate(Box::new(order.clone()));

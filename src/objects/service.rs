@@ -164,7 +164,10 @@ impl Objects {
                 let filter = self.node.active_trees.get().expect("calls are registered at startup");
                 ObjectReply::ActiveTrees(filter(roots))
             }
-            ObjectRequest::Census(eligible) => ObjectReply::Census(table.lock().census(&eligible)),
+            ObjectRequest::Census(eligible) => {
+                let placement = self.placement_on(eligible);
+                ObjectReply::Census(table.lock().census(&placement))
+            }
         };
         Ok((reply, Bytes::new()))
     }

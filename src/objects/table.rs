@@ -10,7 +10,7 @@ use faasm_wire::objects::{
     MissingReplicas, ObjectHolder, ObjectKey, ObjectOwner, ObjectRef, ObjectUser,
 };
 
-use super::placement;
+use super::placement::ObjectPlacement;
 
 /// Tombstones keep a transfer in flight from restoring a released object. These take about 4 MiB.
 pub const MAX_TOMBSTONES: usize = 16_384;
@@ -21,7 +21,7 @@ const SURVEYS_TO_END_TREE: u32 = 2;
 /// Why this node has an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ObjectRole {
-    /// It is a replica whose put is still creating the second one.
+    /// It is a replica whose put is still creating the others.
     Creating,
     Replica,
     /// It is a replica, and no other node had capacity for a missing one.
@@ -47,12 +47,10 @@ impl<T> ObjectEntry<T> {
     }
 
     /// The number of replicas that a repair has to create.
-    pub fn missing(&self, eligible: &[ObjectHolder]) -> usize {
+    pub fn missing(&self, placement: &ObjectPlacement) -> usize {
         match self.role {
             ObjectRole::Creating | ObjectRole::Cached => 0,
-            ObjectRole::Replica | ObjectRole::Stranded => {
-                placement::missing(&self.holders, eligible)
-            }
+            ObjectRole::Replica | ObjectRole::Stranded => placement.missing(&self.holders),
         }
     }
 }
@@ -218,21 +216,21 @@ impl<T> ObjectTable<T> {
     }
 
     /// The objects that lack replicas, starting with those that lack the most.
-    pub fn under_replicated(&self, eligible: &[ObjectHolder]) -> Vec<ObjectKey> {
-        let all = self.entries().map(|(key, entry)| (entry.missing(eligible), key));
+    pub fn under_replicated(&self, placement: &ObjectPlacement) -> Vec<ObjectKey> {
+        let all = self.entries().map(|(key, entry)| (entry.missing(placement), key));
         let mut lacking: Vec<_> = all.filter(|(missing, _)| *missing > 0).collect();
         lacking.sort_unstable_by_key(|(missing, _)| *missing);
         lacking.into_iter().rev().map(|(_, key)| key.clone()).collect()
     }
 
-    pub fn census(&self, eligible: &[ObjectHolder]) -> MissingReplicas {
+    pub fn census(&self, placement: &ObjectPlacement) -> MissingReplicas {
         let (mut pending, mut rejected) = (BTreeMap::new(), 0);
         for (key, entry) in self.entries() {
-            match entry.missing(eligible) {
+            match entry.missing(placement) {
                 0 => {}
                 _ if entry.role == ObjectRole::Stranded => rejected += 1,
                 missing => {
-                    let targets = placement::candidates(&key.object, &entry.holders, eligible);
+                    let targets = placement.candidates(&key.object, &entry.holders);
                     for target in targets.iter().take(missing) {
                         *pending.entry(target.node).or_default() += 1;
                     }

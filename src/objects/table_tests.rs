@@ -5,11 +5,12 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use faasm_types::id::{CallId, Incarnation, NodeId};
+use faasm_util::zones::{Topology, ZoneId};
 use faasm_wire::objects::{
     MissingReplicas, ObjectHolder, ObjectKey, ObjectOwner, ObjectRef, ObjectSession, ObjectUser,
 };
 
-use super::placement;
+use super::placement::ObjectPlacement;
 use super::table::ObjectRole::{self, Cached, Creating, Replica, Stranded};
 use super::table::{MAX_TOMBSTONES, ObjectEntry, ObjectTable};
 
@@ -48,6 +49,17 @@ fn table(owner: ObjectOwner, role: ObjectRole) -> Table {
 /// Returns the number of freed objects.
 fn expire(table: &mut Table, seconds: u64, inactive: &[CallId]) -> usize {
     table.expire(at(seconds), &inactive.iter().copied().collect(), |_| true).len()
+}
+
+fn among(eligible: &[ObjectHolder]) -> ObjectPlacement {
+    ObjectPlacement { eligible: eligible.to_vec(), ..ObjectPlacement::default() }
+}
+
+/// Nodes 1 to 3 are in one zone, and node 4 is in another.
+fn two_zones(raised_replicas: Option<usize>) -> ObjectPlacement {
+    let zones = (1..).map(NodeId).zip(["a", "a", "a", "b"].map(ZoneId::of)).collect();
+    let topology = Topology { zones, raised_replicas, ..Topology::default() };
+    ObjectPlacement { eligible: (1..=4).map(node).collect(), topology: topology.into() }
 }
 
 #[test]
@@ -112,12 +124,12 @@ fn a_replica_replaces_a_cached_object_and_is_never_evicted() {
 fn a_replica_is_missing_when_a_holder_has_left_or_restarted() {
     let mut table = table(TREE, Replica);
     let restarted = ObjectHolder { incarnation: Incarnation(2), ..node(2) };
-    let pending = |table: &Table, eligible: &[ObjectHolder]| table.census(eligible).pending;
+    let pending = |table: &Table, eligible: &[ObjectHolder]| table.census(&among(eligible)).pending;
     assert_eq!(pending(&table, &[node(1), node(2), node(3)]), []);
     assert_eq!(pending(&table, &[node(1)]), []);
     assert_eq!(pending(&table, &[node(1), node(3)]), [(NodeId(3), 1)]);
     assert_eq!(pending(&table, &[node(3), node(4)]), [(NodeId(3), 1), (NodeId(4), 1)]);
-    assert_eq!(table.under_replicated(&[node(1), restarted]), [key(0)]);
+    assert_eq!(table.under_replicated(&among(&[node(1), restarted])), [key(0)]);
     table.replica(&key(0)).unwrap().add_holder(restarted);
     assert_eq!(pending(&table, &[node(1), restarted]), []);
 }
@@ -125,7 +137,7 @@ fn a_replica_is_missing_when_a_holder_has_left_or_restarted() {
 #[test]
 fn a_census_ignores_puts_in_progress_and_reports_rejected_replicas() {
     for (role, rejected) in [(Creating, 0), (Cached, 0), (Stranded, 1)] {
-        let census = table(TREE, role).census(&[node(1), node(3)]);
+        let census = table(TREE, role).census(&among(&[node(1), node(3)]));
         assert_eq!(census, MissingReplicas { pending: Vec::new(), rejected });
     }
 }
@@ -135,11 +147,31 @@ fn readers_guess_the_holders_before_and_after_the_loss_of_the_origin() {
     let nodes: Vec<_> = (1..=5).map(node).collect();
     let mut seconds = HashSet::new();
     for object in (0..100).map(|id| key(id).object) {
-        let second = placement::candidates(&object, &[node(1)], &nodes)[0];
-        assert_eq!(placement::likely_holders(&object, &nodes), [NodeId(1), second.node]);
-        let third = placement::candidates(&object, &[node(1), second], &nodes[1..])[0];
-        assert_eq!(placement::likely_holders(&object, &nodes[1..]), [second.node, third.node]);
+        let second = among(&nodes).candidates(&object, &[node(1)])[0];
+        assert_eq!(among(&nodes).likely_holders(&object), [NodeId(1), second.node]);
+        let third = among(&nodes[1..]).candidates(&object, &[node(1), second])[0];
+        assert_eq!(among(&nodes[1..]).likely_holders(&object), [second.node, third.node]);
         seconds.insert(second.node);
     }
     assert_eq!(seconds.len(), 4, "replicas should spread over all other nodes");
+}
+
+#[test]
+fn an_object_needs_a_replica_in_a_second_zone() {
+    let placement = two_zones(None);
+    let same_zone = [node(1), node(2)];
+    assert_eq!(placement.missing(&same_zone), 1);
+    assert!(!placement.is_useful(&same_zone, &node(3)));
+    assert_eq!(placement.missing(&[node(1), node(4)]), 0);
+    for object in (0..20).map(|id| key(id).object) {
+        assert_eq!(placement.likely_holders(&object), [NodeId(1), NodeId(4)]);
+        assert!(placement.candidates(&object, &[])[..2].contains(&node(4)));
+    }
+}
+
+#[test]
+fn an_object_has_three_replicas_when_shards_have_five() {
+    let placement = two_zones(Some(5));
+    assert_eq!(placement.missing(&[node(1), node(4)]), 1);
+    assert_eq!(placement.missing(&[node(1), node(2), node(4)]), 0);
 }
