@@ -11,6 +11,7 @@
 //! | `survey` | Collects the facts from the stores |
 //! | `shards` | Counts the missing replicas of shards (pure) |
 //! | `report` | The decision (pure) |
+//! | `tolerance` | Which losses the cluster would survive now (pure) |
 //! | `readiness` | Whether this node has caught up since it started |
 //! | `metrics` | The metrics |
 
@@ -20,10 +21,12 @@ mod report;
 mod shards;
 mod store;
 mod survey;
+mod tolerance;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_consensus::placement::table::PlacementTable;
 use faasm_types::id::NodeId;
 use faasm_util::plural::counted;
 use parking_lot::Mutex;
@@ -35,6 +38,7 @@ pub use self::shards::{ShardFindings, ShardInspector};
 pub use self::store::Store;
 pub use self::survey::RedundancySetup;
 use self::survey::SurveyScope;
+pub use self::tolerance::LossTolerance;
 
 /// How long a report is reused for monitoring, which bounds the load that clients can cause.
 const REUSE_TIME: Duration = Duration::from_secs(1);
@@ -42,13 +46,21 @@ const REUSE_TIME: Duration = Duration::from_secs(1);
 const MAX_REPORT_AGE: Duration = Duration::from_secs(90);
 const SETTLE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
+/// The last report for monitoring.
+#[derive(Clone)]
+struct RecentReport {
+    completed: Instant,
+    /// The table at the start of the survey. A change of it must show at once.
+    placement: Arc<PlacementTable>,
+    report: Arc<RedundancyReport>,
+}
+
 /// The handle. Cheap to clone.
 #[derive(Clone)]
 pub struct Redundancy {
     node: Arc<RedundancySetup>,
     catch_up: Arc<Mutex<CatchUp>>,
-    /// The last report for monitoring, and when it was completed.
-    recent: watch::Sender<Option<(Instant, Arc<RedundancyReport>)>>,
+    recent: watch::Sender<Option<RecentReport>>,
     refreshing: Arc<Semaphore>,
 }
 
@@ -73,21 +85,24 @@ impl Redundancy {
     /// the background, and the previous report is returned, unless it is too old.
     pub async fn recent_report(&self, timeout: Duration) -> Option<Arc<RedundancyReport>> {
         let mut recent = self.recent.subscribe();
-        let is_stale =
-            recent.borrow_and_update().as_ref().is_none_or(|(at, _)| at.elapsed() >= REUSE_TIME);
+        let placement = self.node.consensus.placement();
+        let is_stale = recent.borrow_and_update().as_ref().is_none_or(|recent| {
+            recent.completed.elapsed() >= REUSE_TIME || recent.placement != placement
+        });
         if is_stale {
             if let Ok(permit) = self.refreshing.clone().try_acquire_owned() {
                 let this = self.clone();
                 self.node.net.runtime().spawn(async move {
                     let report = Arc::new(this.report().await);
-                    this.recent.send_replace(Some((Instant::now(), report)));
+                    let completed = Instant::now();
+                    this.recent.send_replace(Some(RecentReport { completed, placement, report }));
                     drop(permit);
                 });
             }
             let _refreshed = tokio::time::timeout(timeout, recent.changed()).await;
         }
-        let (at, report) = recent.borrow().clone()?;
-        (at.elapsed() < MAX_REPORT_AGE).then_some(report)
+        let RecentReport { completed, report, .. } = recent.borrow().clone()?;
+        (completed.elapsed() < MAX_REPORT_AGE).then_some(report)
     }
 
     /// Waits until the other nodes have everything that they can get, and returns why `node` may

@@ -7,6 +7,7 @@ use faasm_types::id::NodeId;
 use faasm_util::plural::counted;
 
 use super::store::Store;
+use super::tolerance::{ClusterLayout, LossTolerance, ReplicaSpread};
 
 /// The facts about one store.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -23,6 +24,7 @@ pub(super) struct StoreCensus {
     pub failure: Option<String>,
     /// Whether the store survives the loss of a node once it has all its replicas.
     pub is_replicated: bool,
+    pub spread: ReplicaSpread,
 }
 
 /// The facts about the cluster.
@@ -31,6 +33,7 @@ pub(super) enum Survey {
     NoQuorum(NodeId),
     Complete {
         down: Vec<NodeId>,
+        layout: ClusterLayout,
         /// In the order of [`Store::ALL`].
         stores: Box<[StoreCensus; Store::ALL.len()]>,
     },
@@ -123,23 +126,35 @@ impl fmt::Display for LostData {
 pub struct RedundancyReport {
     pub deficits: Vec<Deficit>,
     pub lost: Vec<LostData>,
+    pub tolerance: LossTolerance,
     /// Whether the size and the settings of the cluster provide for the loss of a node.
     is_replicated: bool,
 }
 
 impl RedundancyReport {
     pub(super) fn assess(survey: Survey) -> Self {
-        let (down, stores) = match survey {
-            Survey::Complete { down, stores } => (down, *stores),
+        let (down, layout, stores) = match survey {
+            Survey::Complete { down, layout, stores } => (down, layout, *stores),
             Survey::NoQuorum(node) => {
-                return Self { deficits: vec![Deficit::NoQuorum(node)], ..Self::default() };
+                let deficit = Deficit::NoQuorum(node);
+                let tolerance = LossTolerance::none(vec![deficit.to_string()]);
+                return Self { deficits: vec![deficit], tolerance, ..Self::default() };
             }
         };
         let mut deficits: Vec<_> = down.iter().copied().map(Deficit::Down).collect();
         let (mut lost, mut all_replicated) = (Vec::new(), true);
+        let mut spreads = Vec::new();
         for (store, census) in Store::ALL.into_iter().zip(stores) {
-            let StoreCensus { lacking, not_found, affected, changing, failure, is_replicated } =
-                census;
+            let StoreCensus {
+                lacking,
+                not_found,
+                affected,
+                changing,
+                failure,
+                is_replicated,
+                spread,
+            } = census;
+            spreads.push((store, spread));
             let lacking = lacking.into_iter().filter(|(node, _)| !down.contains(node));
             deficits.extend(lacking.map(|(node, count)| Deficit::Lacking { store, node, count }));
             deficits.extend(changing.map(|what| Deficit::Changing { store, what }));
@@ -151,7 +166,16 @@ impl RedundancyReport {
             }
             all_replicated &= is_replicated;
         }
-        Self { deficits, lost, is_replicated: all_replicated }
+        let doubts = deficits.iter().filter(|deficit| {
+            matches!(deficit, Deficit::Unavailable { .. } | Deficit::Unchecked { .. })
+        });
+        let doubts: Vec<String> = doubts.map(Deficit::to_string).collect();
+        let tolerance = if doubts.is_empty() {
+            LossTolerance::assess(&layout, &spreads)
+        } else {
+            LossTolerance::none(doubts)
+        };
+        Self { deficits, lost, tolerance, is_replicated: all_replicated }
     }
 
     /// Whether all members are up and have all their replicas.
@@ -214,7 +238,11 @@ mod tests {
             }
             census
         });
-        RedundancyReport::assess(Survey::Complete { down: down.to_vec(), stores: Box::new(stores) })
+        RedundancyReport::assess(Survey::Complete {
+            down: down.to_vec(),
+            layout: ClusterLayout::default(),
+            stores: Box::new(stores),
+        })
     }
 
     #[test]

@@ -3,13 +3,16 @@
 use std::time::{Duration, Instant};
 
 use faasm_blobs::CensusNodes;
+use faasm_consensus::placement::table::PlacementTable;
 use faasm_consensus::shards::plan::{self, MemberHealth, ShardNodes};
 use faasm_consensus::shards::table::ShardTable;
 use faasm_types::id::NodeId;
+use faasm_util::zones::ZoneId;
 use faasm_wire::state::shards::ShardId;
 use futures_util::future::BoxFuture;
 
 use super::report::StoreCensus;
+use super::tolerance::{ReplicaGroup, ReplicaSpread};
 
 /// What the replicas know, but the shard table does not show.
 #[derive(Debug, Clone, Default)]
@@ -27,17 +30,25 @@ pub type ShardInspector = Box<dyn Fn(Instant) -> BoxFuture<'static, ShardFinding
 /// targets would look complete between a change of the membership and the leader's reaction.
 pub(super) fn census(
     table: &ShardTable,
+    placement: &PlacementTable,
     nodes: &CensusNodes,
     me: NodeId,
     findings: &ShardFindings,
 ) -> StoreCensus {
     let health = |node: &NodeId| {
-        let (live, draining) = (nodes.live.contains(node), !nodes.storing.contains(node));
-        (*node, MemberHealth { live, draining, downtime: Duration::ZERO })
+        let health = MemberHealth {
+            live: nodes.live.contains(node),
+            draining: !nodes.storing.contains(node),
+            zone: placement.zone(*node).map(ZoneId::of),
+            nearly_full: placement.is_nearly_full(*node),
+            ..MemberHealth::default()
+        };
+        (*node, health)
     };
     let members: ShardNodes = nodes.storing.iter().chain(&nodes.live).map(health).collect();
-    let mut census = StoreCensus { is_replicated: true, ..StoreCensus::default() };
-    for (id, targets) in plan::plan_targets(table, &members, Duration::MAX) {
+    let spread = spread(table, nodes, me, findings);
+    let mut census = StoreCensus { is_replicated: true, spread, ..StoreCensus::default() };
+    for (id, targets) in plan::plan_targets(table, &members, placement.replicas(), Duration::MAX) {
         // Writes need a majority of the targets.
         census.is_replicated &= targets.len() > 2;
         let in_sync = table.get(id).map_or(&[][..], |shard| &shard.in_sync);
@@ -59,4 +70,25 @@ pub(super) fn census(
         }
     }
     census
+}
+
+fn spread(
+    table: &ShardTable,
+    nodes: &CensusNodes,
+    me: NodeId,
+    findings: &ShardFindings,
+) -> ReplicaSpread {
+    if table.is_empty() {
+        return ReplicaSpread::Unknown("the shards have not been created yet".to_owned());
+    }
+    let groups = table.iter().map(|(id, shard)| {
+        let is_complete = |node: &NodeId| {
+            nodes.subjects.contains(node)
+                && !findings.without_complete_replica.contains(&id)
+                && (*node != me || !findings.incomplete_here.contains(&id))
+        };
+        let holders = shard.in_sync.iter().copied().filter(is_complete).collect();
+        ReplicaGroup { holders, needed: shard.quorum(), units: 1 }
+    });
+    ReplicaSpread::Groups(groups.collect())
 }

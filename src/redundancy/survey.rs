@@ -6,17 +6,19 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use faasm_blobs::{BlobCensus, Blobs, CensusNodes};
-use faasm_consensus::membership::voters::target_voter_count;
+use faasm_consensus::membership::voters;
 use faasm_consensus::{Consensus, MemberView};
 use faasm_net::Net;
 use faasm_objects::{ObjectCensus, Objects};
 use faasm_types::id::{BlobHash, Incarnation, NodeId};
 use faasm_util::plural::counted;
+use faasm_wire::protocol::PROTOCOL_0_5;
 use futures_util::future::join_all;
 
 use super::report::{StoreCensus, Survey};
 use super::shards::{self, ShardInspector};
 use super::store::Store;
+use super::tolerance::{ClusterLayout, ReplicaGroup, ReplicaSpread};
 
 /// The timeout of the read barrier, and then of the queries.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -26,6 +28,8 @@ pub struct RedundancySetup {
     pub me: NodeId,
     pub incarnation: Incarnation,
     pub data_dir: PathBuf,
+    /// The zone that this node was started with.
+    pub zone: Option<String>,
     pub net: Net,
     pub consensus: Consensus,
     pub blobs: Blobs,
@@ -49,6 +53,7 @@ impl RedundancySetup {
             return Survey::NoQuorum(self.me);
         };
         let members = self.consensus.members();
+        let placement = self.consensus.placement();
         let select = |keep: &dyn Fn(&MemberView) -> bool| -> Vec<NodeId> {
             members.iter().filter(|member| keep(member)).map(|member| member.node).collect()
         };
@@ -72,7 +77,41 @@ impl RedundancySetup {
         if !self.consensus.members().iter().map(identity).eq(members.iter().map(identity)) {
             stores[Store::Raft as usize].changing = Some("the members are changing".to_owned());
         }
-        Survey::Complete { down, stores }
+        if placement != self.consensus.placement() {
+            stores[Store::Raft as usize].changing = Some("the placement is changing".to_owned());
+        }
+        Survey::Complete { down, layout: self.layout(&members), stores }
+    }
+
+    fn layout(&self, members: &[MemberView]) -> ClusterLayout {
+        let placement = self.consensus.placement();
+        let needs_finalize = self.predates_placement();
+        let mut layout = ClusterLayout { needs_finalize, ..ClusterLayout::default() };
+        for member in members {
+            match placement.zone(member.node) {
+                Some(zone) => layout.zones.entry(zone.to_owned()).or_default().push(member.node),
+                None if member.draining => {}
+                None => layout.without_zone.push(member.node),
+            }
+        }
+        layout
+    }
+
+    fn predates_placement(&self) -> bool {
+        self.consensus.protocol_table().version().is_some_and(|version| version < PROTOCOL_0_5)
+    }
+
+    /// A subject whose next report may move replicas.
+    fn awaited_report(&self, nodes: &CensusNodes) -> Option<NodeId> {
+        let placement = self.consensus.placement();
+        if self.predates_placement() {
+            return None;
+        }
+        if self.zone.is_some() && self.zone.as_deref() != placement.zone(self.me) {
+            return Some(self.me);
+        }
+        self.consensus.protocol_table().version()?;
+        nodes.subjects.iter().copied().find(|node| placement.node(*node).is_none())
     }
 
     /// A node that has crashed keeps its session for a few seconds, but not its connection.
@@ -93,7 +132,8 @@ impl RedundancySetup {
             Store::Keys => self.key_census(nodes).await,
             Store::Shards => {
                 let findings = (self.shards)(Instant::now() + STEP_TIMEOUT).await;
-                shards::census(&self.consensus.shards(), nodes, self.me, &findings)
+                let placement = self.consensus.placement();
+                shards::census(&self.consensus.shards(), &placement, nodes, self.me, &findings)
             }
             Store::Blobs => self.blob_census(nodes).await.unwrap_or_else(|error| StoreCensus {
                 failure: Some(error.to_string()),
@@ -111,12 +151,30 @@ impl RedundancySetup {
         let ObjectCensus { lacking, rejected, unanswered } =
             self.objects.census(up, Instant::now() + STEP_TIMEOUT).await;
         let full = || format!("no node has capacity for {}", counted(rejected, "missing replica"));
+        let changing =
+            unanswered.first().map(|node| format!("{node} has not reported its objects"));
+        let copying = (!lacking.is_empty()).then(|| "objects are being copied".to_owned());
+        let doubt = changing.clone().or(copying);
         StoreCensus {
+            spread: doubt.map_or_else(|| self.object_spread(nodes), ReplicaSpread::Unknown),
             lacking,
-            changing: unanswered.first().map(|node| format!("{node} has not reported its objects")),
+            changing,
             failure: (rejected > 0).then(full),
             is_replicated: nodes.storing.len() > 1,
             ..StoreCensus::default()
+        }
+    }
+
+    /// Where objects are while none lacks a replica. The holders count a node that has crashed until
+    /// its session ends.
+    fn object_spread(&self, nodes: &CensusNodes) -> ReplicaSpread {
+        let topology = self.consensus.topology();
+        let eligible: Vec<_> = nodes.live.iter().filter(|it| nodes.storing.contains(it)).collect();
+        let crashed = eligible.iter().filter(|node| !nodes.subjects.contains(node)).count();
+        let zones: BTreeSet<_> = eligible.iter().map(|node| topology.domain(**node)).collect();
+        ReplicaSpread::AtLeast {
+            replicas: self.objects.replicas().min(eligible.len()).saturating_sub(crashed),
+            spans_zones: zones.len() > 1 && crashed == 0,
         }
     }
 
@@ -126,15 +184,29 @@ impl RedundancySetup {
             (!self.consensus.has_applied(node, index, deadline).await).then_some((node, 1))
         };
         let lagging = join_all(nodes.subjects.iter().copied().map(lag)).await;
+        let topology = self.consensus.topology();
+        let replicas = self.consensus.placement().replicas();
         let is_final = !status.is_joint
-            && status.voters.len() == target_voter_count(nodes.storing.len())
-            && status.voters.iter().all(|voter| nodes.storing.contains(voter));
+            && voters::are_settled(&status.voters, &nodes.storing, replicas, |it| {
+                topology.domain(it)
+            });
         // A change of the voters may have to wait for a member that is down.
         let can_change =
             !nodes.storing.is_empty() && nodes.storing.iter().all(|node| nodes.live.contains(node));
+        let voter_change = || "the voters are changing".to_owned();
+        let report = self.awaited_report(nodes).map(|node| format!("{node} is reporting its zone"));
+        let spread = if status.is_joint {
+            ReplicaSpread::Unknown(voter_change())
+        } else {
+            let mut holders = status.voters.clone();
+            holders.retain(|voter| nodes.subjects.contains(voter));
+            let needed = status.voters.len() / 2 + 1;
+            ReplicaSpread::Groups(vec![ReplicaGroup { holders, needed, units: 1 }])
+        };
         StoreCensus {
             lacking: lagging.into_iter().flatten().collect(),
-            changing: (can_change && !is_final).then(|| "the voters are changing".to_owned()),
+            changing: (can_change && !is_final).then(voter_change).or(report),
+            spread,
             is_replicated: status.voters.len() > 2,
             ..StoreCensus::default()
         }
@@ -143,6 +215,7 @@ impl RedundancySetup {
     async fn key_census(&self, nodes: &CensusNodes) -> StoreCensus {
         let mut census = StoreCensus { is_replicated: nodes.live.len() > 1, ..Default::default() };
         let secrets = self.consensus.secrets();
+        let mut groups = Vec::new();
         for &key in secrets.keys() {
             let has_key = |node: NodeId| self.consensus.has_key(node, key);
             let replies = join_all(nodes.subjects.iter().copied().map(has_key)).await;
@@ -154,22 +227,35 @@ impl RedundancySetup {
                     continue;
                 }
             }
-            for (node, _) in nodes.subjects.iter().zip(replies).filter(|it| it.1 != Some(true)) {
-                *census.lacking.entry(*node).or_default() += 1;
+            let mut holders = Vec::new();
+            for (node, reply) in nodes.subjects.iter().zip(replies) {
+                if reply == Some(true) {
+                    holders.push(*node);
+                } else {
+                    *census.lacking.entry(*node).or_default() += 1;
+                }
             }
+            groups.push(ReplicaGroup { holders, needed: 1, units: 1 });
         }
-        census
+        StoreCensus { spread: ReplicaSpread::Groups(groups), ..census }
     }
 
     /// Compiled code is left out, because a node can compile the module again.
     async fn blob_census(&self, nodes: &CensusNodes) -> anyhow::Result<StoreCensus> {
         let (consensus, runtime) = (self.consensus.clone(), self.net.runtime());
         let needed = runtime.spawn_blocking(move || consensus.retained_blobs()).await?;
-        let BlobCensus { lacking, not_in_bucket, searching, not_found } =
+        let BlobCensus { lacking, not_in_bucket, searching, not_found, holders } =
             self.blobs.census(needed, nodes, Instant::now() + STEP_TIMEOUT).await?;
         let migrating = || format!("the bucket lacks {}", counted(not_in_bucket, "blob"));
         let unlocated = || format!("the nodes are searching for {}", counted(searching, "blob"));
+        let group = |(holders, units)| ReplicaGroup { holders, needed: 1, units };
+        let spread = if not_in_bucket > 0 {
+            ReplicaSpread::Unknown(migrating())
+        } else {
+            ReplicaSpread::Groups(holders.into_iter().map(group).collect())
+        };
         Ok(StoreCensus {
+            spread,
             lacking,
             not_found: not_found.len(),
             affected: self.versions_that_need(&not_found),
