@@ -73,6 +73,7 @@ async fn start_blobs(
 ) -> anyhow::Result<Blobs> {
     let transfer_bytes = memory.budgets.blob_transfers.limit();
     let members = consensus.clone();
+    let placement = consensus.clone();
     let setup = BlobSetup {
         me: config.node,
         cluster: config.cluster.cluster_id().context("the cluster has no valid `id`")?,
@@ -83,6 +84,7 @@ async fn start_blobs(
         nodes: Arc::new(move || {
             members.members().into_iter().filter(|m| !m.draining).map(|m| m.node).collect()
         }),
+        topology: Arc::new(move || placement.topology()),
     };
     let blobs = Blobs::start(setup).await?;
     blob_location::check_and_record(config, &consensus, &blobs).await?;
@@ -224,6 +226,7 @@ pub(super) async fn start(
         me,
         incarnation,
         data_dir: dir.clone(),
+        zone: options.placement.zone.clone(),
         net: net.clone(),
         consensus: consensus.clone(),
         blobs: blobs.clone(),

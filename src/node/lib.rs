@@ -6,6 +6,7 @@
 //! | [`process`], `temporary` | Running a node in the foreground or the background |
 //! | `components` | Starting the components |
 //! | `addresses`, `peers`, `draining` | Following the membership |
+//! | `placement_report` | Reporting the node's zone and a nearly full disk |
 //! | `data_dir`, `scheme`, `blob_location`, `disk_usage` | The data directory |
 //! | [`access`], [`stores`] | Checks of that directory before a start |
 //! | `modules`, `precompile`, `artifact_cache` | Modules and their compiled code |
@@ -57,6 +58,7 @@ pub mod limit_signals;
 mod memory;
 mod modules;
 mod peers;
+mod placement_report;
 mod precompile;
 pub mod process;
 mod process_limits;
@@ -216,6 +218,8 @@ impl Node {
             peers::track_membership(me, dir.clone(), net.clone(), consensus, drain, peers);
         let gateway_identity = sync_gateway_certificate(net, gateway.tls());
         let precompiler = precompile::run(handles.consensus.clone(), handles.functions.clone());
+        let placement = config.options.placement.clone();
+        let placement = placement_report::run(handles.clone(), placement, dir.join(STATE_DIR));
         let session = handles.consensus.clone();
         let state = handles.state.clone();
         let label_runtime = control.clone();
@@ -229,6 +233,7 @@ impl Node {
             control.spawn(labels).abort_handle(),
             control.spawn(timekeeper.run(move || session.session_is_live())).abort_handle(),
             control.spawn(version).abort_handle(),
+            control.spawn(placement).abort_handle(),
             control.spawn(certs).abort_handle(),
             control.spawn(handles.consensus.clone().replicate_keys()).abort_handle(),
             control.spawn(handles.consensus.clone().encrypt_plaintext_secrets()).abort_handle(),
