@@ -191,6 +191,12 @@ def redundancy(trial: Trial) -> None:
     )
 
 
+@feature()
+def replica_count(trial: Trial) -> None:
+    trial.faasm("nodes", "replicas", "3")
+    expect(trial.cluster.json("GET", "/v1/nodes/replicas")["replicas"], 3)
+
+
 @feature("nodes", "ps", "logs --failed load/echo", "gc")
 def command(trial: Trial, variant: str) -> None:
     trial.faasm(*variant.split())

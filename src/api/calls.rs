@@ -1,5 +1,6 @@
 //! JSON types for calls and node status. Fields are only ever added.
 
+use faasm_consensus::placement::table::PlacementTable;
 use faasm_consensus::{MemberView, RaftStatus};
 use faasm_net::PeerTable;
 use faasm_types::errno::Errno;
@@ -342,6 +343,12 @@ pub struct NodeView {
     /// Whether an admin has drained it, so that it accepts no new calls.
     #[serde(default)]
     pub draining: bool,
+    /// Its zone, if it has one.
+    #[serde(default)]
+    pub zone: Option<String>,
+    /// Whether its disk is nearly full, so that it gets no replica that another node can take.
+    #[serde(default)]
+    pub nearly_full: bool,
     /// The incarnation of its live session; null if the cluster considers it down.
     pub session: Option<String>,
     /// Whether the node that served the request is connected to it.
@@ -363,6 +370,7 @@ impl NodesView {
         members: &[MemberView],
         peers: &PeerTable,
         raft: &RaftStatus,
+        placement: &PlacementTable,
     ) -> Self {
         let view = |member: &MemberView| {
             let peer = peers.get(&member.node);
@@ -371,6 +379,8 @@ impl NodesView {
                 voter: member.voter,
                 leader: raft.leader == Some(member.node),
                 draining: member.draining,
+                zone: placement.zone(member.node).map(str::to_owned),
+                nearly_full: placement.is_nearly_full(member.node),
                 session: member.session.map(|incarnation| incarnation.to_string()),
                 connected: member.node == me.0 || peer.is_some_and(|p| p.up.is_some()),
                 rtt_us: peer

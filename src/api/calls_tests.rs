@@ -129,7 +129,8 @@ fn nodes_join_what_consensus_and_the_connections_know() {
         ),
     ]);
     let raft = RaftStatus { leader: Some(NodeId(2)), term: 5, ..RaftStatus::default() };
-    let view = NodesView::new((NodeId(1), Incarnation(2)), &members, &peers, &raft);
+    let view =
+        NodesView::new((NodeId(1), Incarnation(2)), &members, &peers, &raft, &Default::default());
     assert_eq!((view.answered_by.as_str(), view.leader.as_deref()), ("n1", Some("n2")));
     let rows: Vec<_> = view
         .nodes

@@ -1,6 +1,6 @@
 //! The JSON types that say whether the cluster can lose a node, and which replicas are unhealthy.
 
-use faasm_redundancy::{Deficit, RedundancyReport};
+use faasm_redundancy::{Deficit, LossTolerance, RedundancyReport};
 use faasm_state::health::{ReplicaCondition, ReplicaHealth};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -20,6 +20,37 @@ pub struct RedundancyView {
     pub unavailable: Vec<String>,
     /// The data that is needed, but that no member has.
     pub lost: Vec<String>,
+    /// The losses that the cluster would survive now. Earlier releases omit it.
+    #[serde(default)]
+    pub survives: Option<ToleranceView>,
+}
+
+/// The losses after which the cluster would keep all its data, its Raft quorum and the write quorum
+/// of every shard.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ToleranceView {
+    /// Any this many nodes can be lost at once.
+    pub nodes: usize,
+    /// Why one more node cannot be lost.
+    pub node_limits: Vec<String>,
+    /// Whether any one zone can be lost.
+    pub zone: bool,
+    /// Why not every zone can be lost.
+    pub zone_limits: Vec<String>,
+}
+
+impl From<&LossTolerance> for ToleranceView {
+    fn from(tolerance: &LossTolerance) -> Self {
+        let LossTolerance { nodes, node_limits, zone_limits } = tolerance.clone();
+        Self { nodes, node_limits, zone: zone_limits.is_empty(), zone_limits }
+    }
+}
+
+/// The body of `PUT /v1/nodes/replicas`, and the response of that path.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ReplicaCountView {
+    /// The number of replicas of shards and blobs: 3 or 5.
+    pub replicas: u8,
 }
 
 impl From<&RedundancyReport> for RedundancyView {
@@ -38,6 +69,7 @@ impl From<&RedundancyReport> for RedundancyView {
             pending: report.pending(),
             unavailable,
             lost: report.lost.iter().map(ToString::to_string).collect(),
+            survives: Some((&report.tolerance).into()),
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::admission::access::{RouteAccess, UserDirectory};
 use crate::admission::guard::guard;
 use crate::calls::{invoke, schedules};
 use crate::cluster::{
-    backup, certs, gc, join, links, monitor, nodes, removal, restore_notice, upgrade,
+    backup, certs, gc, join, links, monitor, nodes, removal, replicas, restore_notice, upgrade,
 };
 use crate::error::ApiError;
 use crate::functions::{secrets, versions};
@@ -135,6 +135,8 @@ fn cluster_routes() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("DELETE", "/v1/restore", Admin, backup::abandon_restore),
         row("GET", "/v1/nodes", User, nodes::list),
         row("GET", "/v1/nodes/redundancy", User, nodes::redundancy),
+        row("GET", "/v1/nodes/replicas", User, replicas::get),
+        row("PUT", "/v1/nodes/replicas", Admin, replicas::set),
         row("GET", "/v1/nodes/usage", User, monitor::usage),
         row("GET", "/v1/nodes/demand", User, monitor::demand),
         row("POST", "/v1/nodes/join", Open, join::join),

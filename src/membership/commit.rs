@@ -1,10 +1,11 @@
-//! Changes the member table through Raft.
+//! Changes the member table and the number of replicas through Raft.
 
 use std::time::{Duration, Instant};
 
 use faasm_consensus::ProposeError;
 use faasm_handles::{ComponentError, NodeHandles};
 use faasm_wire::consensus::members::MemberCommand;
+use faasm_wire::consensus::placement::PlacementCommand;
 use faasm_wire::consensus::{CommandResponse, ConsensusCommand};
 
 use crate::error::MembershipError;
@@ -34,6 +35,20 @@ pub async fn commit_change(
     }
     handles.wait_for_propagation(applied.index, "the change").await?;
     Ok(applied.response)
+}
+
+/// Sets the number of replicas, and waits until every live node knows it. The replicas are then
+/// created or deleted in the background.
+pub async fn set_replicas(handles: &NodeHandles, count: u8) -> Result<(), MembershipError> {
+    handles.consensus.await_cluster_version().await?;
+    let command = PlacementCommand::SetReplicas { count };
+    let applied =
+        handles.consensus.change_placement(command, Instant::now() + PROPOSAL_TIMEOUT).await?;
+    if let CommandResponse::Rejected(reason) = applied.response {
+        return Err(ComponentError::Rejected(reason).into());
+    }
+    handles.wait_for_propagation(applied.index, "the number of replicas").await?;
+    Ok(())
 }
 
 /// Fails if there is no quorum. Sessions expire through Raft, so without a quorum

@@ -11,6 +11,7 @@ use faasm_api::nodes::{
     TokensView,
 };
 use faasm_api::query::encode;
+use faasm_api::redundancy::{RedundancyView, ReplicaCountView};
 use faasm_node::setup::{MemberAccess, MemberClient};
 use faasm_types::id::NodeId;
 use serde::Serialize;
@@ -26,6 +27,8 @@ use crate::exit::{CliError, CliResult};
 const COLLECTION_TIMEOUT: Duration = Duration::from_secs(200);
 /// A node allows half a minute for the measurement of a link.
 const MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(45);
+/// A node allows ten seconds for a survey of the replicas.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(12);
 
 impl ClusterClient {
     /// Succeeds if any node is running.
@@ -46,6 +49,19 @@ impl ClusterClient {
     /// `T` is `ClusterUsageView`, or `serde_json::Value` to keep unknown fields.
     pub fn node_usage<T: DeserializeOwned>(&self) -> CliResult<T> {
         self.json(request("GET", "/v1/nodes/usage"))
+    }
+
+    pub fn redundancy(&self) -> CliResult<RedundancyView> {
+        self.json(request("GET", "/v1/nodes/redundancy").timeout(SURVEY_TIMEOUT))
+    }
+
+    pub fn replicas(&self) -> CliResult<ReplicaCountView> {
+        self.json(request("GET", "/v1/nodes/replicas"))
+    }
+
+    pub fn set_replicas(&self, replicas: u8) -> CliResult<ReplicaCountView> {
+        let body = to_json(&ReplicaCountView { replicas })?;
+        self.json(request("PUT", "/v1/nodes/replicas").body(&body).idempotent())
     }
 
     pub fn measure_link(&self, from: &str, to: &str) -> CliResult<LinkView> {

@@ -2,6 +2,7 @@
 
 pub mod checkpoints;
 pub mod table;
+pub mod tolerance;
 
 use std::fmt::Display;
 

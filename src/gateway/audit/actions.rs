@@ -31,6 +31,7 @@ const NAMES: &[(&str, &str)] = &[
     ("node.token.delete", "join-token.revoke"),
     ("node.drain.put", "node.drain"),
     ("node.drain.delete", "node.undrain"),
+    ("node.replica.put", "cluster.replicas"),
     ("backup.get", "cluster.backup"),
     ("gc", "cluster.gc"),
     ("backup.stored.put", "cluster.backup-stored"),

@@ -101,7 +101,7 @@ pub async fn show_self(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
     })
 }
 
-async fn read_json<T: DeserializeOwned>(
+pub(super) async fn read_json<T: DeserializeOwned>(
     gateway: &GatewayState,
     request: Request,
 ) -> Result<T, ApiError> {

@@ -8,6 +8,7 @@ pub mod links;
 pub mod monitor;
 pub mod nodes;
 pub mod removal;
+pub mod replicas;
 pub mod restore_notice;
 mod scrape;
 pub mod upgrade;

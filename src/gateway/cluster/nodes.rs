@@ -27,7 +27,7 @@ pub fn members(gateway: &GatewayState) -> NodesView {
     let peers = handles.net.peers().borrow().clone();
     let me = (handles.node, handles.incarnation);
     let (members, raft) = (handles.consensus.members(), handles.consensus.status());
-    NodesView::new(me, &members, &peers, &raft)
+    NodesView::new(me, &members, &peers, &raft, &handles.consensus.placement())
 }
 
 /// `GET /v1/nodes/redundancy`: whether the cluster can lose a node.

@@ -7,7 +7,7 @@ use faasm_api::gc::CollectionView;
 use faasm_api::links::LinkView;
 use faasm_api::monitor::ClusterUsageView;
 use faasm_api::nodes::{self, ChangedView};
-use faasm_api::redundancy::RedundancyView;
+use faasm_api::redundancy::{RedundancyView, ReplicaCountView};
 use faasm_api::resources::DemandView;
 use faasm_api::upgrade::UpgradeView;
 use faasm_api::users::{NewTokenView, UserView, UsersView, WhoamiView};
@@ -66,6 +66,11 @@ fn members(api: &mut OperationSet) {
     api.add("POST /v1/nodes/join", "joinNode", "Add a node that presents a join token")
         .json_body::<nodes::JoinRequest>()
         .returns::<nodes::JoinAnswer>();
+    api.add("GET /v1/nodes/replicas", "getReplicas", "Show the number of replicas")
+        .returns::<ReplicaCountView>();
+    api.add("PUT /v1/nodes/replicas", "setReplicas", "Set the number of replicas")
+        .json_body::<ReplicaCountView>()
+        .returns::<ReplicaCountView>();
     api.add("GET /v1/nodes/self", "getThisNode", "Show what still depends on this node")
         .returns::<nodes::SelfView>();
     api.add("GET /v1/nodes/tokens", "listJoinTokens", "List join tokens")

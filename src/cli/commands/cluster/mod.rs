@@ -7,6 +7,7 @@
 //! | [`port_conflict`] | finding the process that occupies a node's address |
 //! | [`open_mode`] | the warning that the cluster needs no token |
 //! | [`inherited_limits`] | the warning that the nodes inherit a `ulimit` |
+//! | [`survival`] | asking a node which losses the cluster survives |
 //! | [`up`], [`down`], [`status`] | the commands |
 
 pub mod create;
@@ -16,6 +17,7 @@ mod next_steps;
 mod open_mode;
 mod port_conflict;
 mod status;
+mod survival;
 mod up;
 mod web;
 
@@ -47,7 +49,7 @@ enum ClusterCommand {
 Example:
   faasm cluster down")]
     Down,
-    /// Show each node's process, readiness and addresses.
+    /// Show each node's process, readiness and addresses, and the losses that the cluster survives.
     #[command(after_help = "\
 Example:
   faasm cluster status --json

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use faasm_api::calls::ReadyView;
-use faasm_api::redundancy::UnhealthyReplicasView;
+use faasm_api::redundancy::{ToleranceView, UnhealthyReplicasView};
 use faasm_config::{ClusterConfig, NodeAddress};
 use faasm_terminal::hint;
 use faasm_types::id::NodeId;
 use faasm_util::plural::{counted, counted_as};
 use serde::Serialize;
 
+use super::survival;
 use crate::client::ClusterClient;
 use crate::commands::shard_list::format_shards;
 use crate::connection::credentials::ClientCredentials;
@@ -66,6 +67,20 @@ struct StatusView<'a> {
     /// The other members of a standalone node's cluster.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     other_nodes: &'a [LocalNodeStatus],
+    /// The losses that the cluster would survive now, if they are known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    survives: Option<ToleranceView>,
+    /// Why they are not known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    survives_error: Option<String>,
+}
+
+/// What is printed besides the problems of all nodes.
+#[derive(Clone, Copy)]
+struct StatusParts {
+    /// The number of nodes in the table, from the first.
+    local: usize,
+    has_tolerance: bool,
 }
 
 impl LocalNodeStatus {
@@ -89,7 +104,8 @@ impl LocalNodeStatus {
 pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> CliResult<()> {
     let config = layout.load()?;
     let nodes = inspect_all(layout, &config);
-    print(globals, layout, &config, &nodes)?;
+    let parts = StatusParts { local: nodes.len(), has_tolerance: true };
+    print_parts(globals, layout, &config, &nodes, parts)?;
     if nodes.iter().all(LocalNodeStatus::is_usable) {
         check_shards(&nodes)?;
     }
@@ -172,23 +188,44 @@ pub fn print(
     config: &ClusterConfig,
     nodes: &[LocalNodeStatus],
 ) -> CliResult<()> {
-    print_with_others(globals, layout, config, nodes, nodes.len())
+    let parts = StatusParts { local: nodes.len(), has_tolerance: false };
+    print_parts(globals, layout, config, nodes, parts)
 }
 
-/// Like [`print()`], but the table has only the first `local` nodes. Of the others, only problems
-/// are shown.
-fn print_with_others(
+fn print_parts(
     globals: &GlobalArgs,
     layout: &ClusterDirectory,
     config: &ClusterConfig,
     all: &[LocalNodeStatus],
-    local: usize,
+    parts: StatusParts,
 ) -> CliResult<()> {
     let data_dir = layout.root().display().to_string();
-    let (nodes, other_nodes) = all.split_at(local);
+    let (nodes, other_nodes) = all.split_at(parts.local);
     let id = config.id.as_deref();
-    let view = StatusView { name: &config.name, id, data_dir, nodes, other_nodes };
-    out::report(globals, &view, format!("{}{}", table(nodes), describe_replicas(all)))?;
+    let mut view = StatusView {
+        name: &config.name,
+        id,
+        data_dir,
+        nodes,
+        other_nodes,
+        survives: None,
+        survives_error: None,
+    };
+    let mut text = format!("{}{}", table(nodes), describe_replicas(all));
+    if parts.has_tolerance {
+        let url = all.iter().find(|node| node.accepting).map(|node| node.url.as_str());
+        match survival::fetch(globals, layout, config, url) {
+            Ok(tolerance) => {
+                text += &format!("\n\n{}", out::tolerance::describe(&tolerance));
+                view.survives = Some(tolerance);
+            }
+            Err(CliError { message, .. }) => {
+                text += &format!("\n\nThe losses that the cluster survives are unknown: {message}");
+                view.survives_error = Some(message);
+            }
+        }
+    }
+    out::report(globals, &view, text)?;
     for node in other_nodes.iter().filter(|node| !node.up) {
         out::note(format_args!(
             "faasm: warning: {} does not respond at {}, so its replicas are not shown",
@@ -290,7 +327,7 @@ pub fn standalone(globals: &GlobalArgs, owner: &StandaloneNode<'_>) -> CliResult
     let Some((config, me, address)) = known else { return Err(CliError::local(owner.describe())) };
     let mut nodes = vec![inspect_node(layout, config, address, owner.pid)];
     nodes.extend(inspect_others(layout, cached.map_or(config, |(members, _)| members), me));
-    print_with_others(globals, layout, config, &nodes, 1)?;
+    print_parts(globals, layout, config, &nodes, StatusParts { local: 1, has_tolerance: true })?;
     check_shards(&nodes)?;
     if !nodes[0].ready {
         let message = format!("the node is not ready: {}", owner.describe());
@@ -309,8 +346,11 @@ mod tests {
     fn nodes_that_never_ran_are_down() {
         let dir = tempfile::tempdir().unwrap();
         let layout = ClusterDirectory::new(dir.path());
-        let config =
-            create_cluster(&layout, &NewClusterSpec { name: "t", nodes: 2, config: None }).unwrap();
+        let config = create_cluster(
+            &layout,
+            &NewClusterSpec { name: "t", nodes: 2, config: None, zones: &[] },
+        )
+        .unwrap();
         let nodes = inspect_all(&layout, &config);
         assert!(nodes.iter().all(|node| !node.up && !node.ready && node.pid.is_none()));
         let text = table(&nodes).to_string();

@@ -2,6 +2,7 @@
 
 mod change;
 mod links;
+mod replicas;
 mod token;
 mod usage;
 
@@ -23,6 +24,7 @@ use crate::{GlobalArgs, out};
 Examples:
   faasm nodes --json
   faasm nodes links
+  faasm nodes replicas 5
   faasm nodes token
   faasm nodes drain n3
   faasm nodes remove n3")]
@@ -47,6 +49,18 @@ Saturates each direction of each link in turn for a second, which slows its othe
         /// Measure only the links to this node.
         #[arg(long, value_name = "NODE")]
         to: Option<NodeId>,
+    },
+    /// Show the number of replicas and the losses that the cluster survives, or set that number.
+    #[command(after_help = "\
+Examples:
+  faasm nodes replicas
+  faasm nodes replicas 5
+
+With 3 replicas, the cluster survives the loss of any one node, and with 5 that of any two. It keeps
+serving while the number changes. 5 replicas need five nodes.")]
+    Replicas {
+        /// New number of replicas: 3 or 5.
+        count: Option<u8>,
     },
     /// Create, list or revoke the tokens with which new nodes join.
     #[command(after_help = "\
@@ -115,6 +129,8 @@ pub fn run(globals: &GlobalArgs, args: &NodesArgs) -> CliResult<()> {
     match &args.command {
         None => list(globals),
         Some(NodesCommand::Links { from, to }) => links::run(globals, *from, *to),
+        Some(NodesCommand::Replicas { count: None }) => replicas::show(globals),
+        Some(NodesCommand::Replicas { count: Some(count) }) => replicas::set(globals, *count),
         Some(NodesCommand::Token { revoke: Some(name), .. }) => token::revoke(globals, name),
         Some(NodesCommand::Token { list: true, .. }) => token::list(globals),
         Some(NodesCommand::Token { expires, uses, .. }) => token::create(globals, *expires, *uses),
@@ -138,11 +154,22 @@ fn list(globals: &GlobalArgs) -> CliResult<()> {
     );
     let (load, disks) = (usage.load_table(), usage.disk_table());
     let text = format!("{}\n\n{load}\n\n{disks}\n\n{seen}", table(&nodes));
-    out::report(globals, &usage.add_to_json(&nodes)?, text)
+    out::report(globals, &usage.add_to_json(&nodes)?, text)?;
+    for node in nodes.nodes.iter().filter(|node| node.nearly_full) {
+        out::note(format_args!(
+            "faasm: warning: the disk of {} is nearly full, so it gets no replica that another \
+             node can take",
+            node.node
+        ));
+    }
+    Ok(())
 }
 
 fn table(view: &NodesView) -> TextTable {
-    let headings = ["NODE", "SESSION", "ROLE", "CONNECTED", "RTT", "HTTP", "QUIC", "ERROR"];
+    let has_zones = view.nodes.iter().any(|node| node.zone.is_some());
+    let mut headings = vec!["NODE"];
+    headings.extend(has_zones.then_some("ZONE"));
+    headings.extend(["SESSION", "ROLE", "CONNECTED", "RTT", "HTTP", "QUIC", "ERROR"]);
     let mut table = TextTable::new(&headings);
     for node in &view.nodes {
         let role = match (node.leader, node.voter, node.draining) {
@@ -155,7 +182,11 @@ fn table(view: &NodesView) -> TextTable {
         let rtt = or_dash(node.rtt_us.map(micros));
         let http = or_dash(Some(&node.http).filter(|http| !http.is_empty()));
         let error = node.error.as_deref().unwrap_or_default();
-        table.row(&[&node.node, &session, &role, &connected, &rtt, &http, &node.quic, &error]);
+        let zone = or_dash(node.zone.as_ref());
+        let mut cells = vec![node.node.as_str()];
+        cells.extend(has_zones.then_some(zone.as_str()));
+        cells.extend([session.as_str(), role, &connected, &rtt, &http, &node.quic, error]);
+        table.row_from(cells);
     }
     table
 }
@@ -173,6 +204,8 @@ mod tests {
             voter: true,
             leader: false,
             draining: false,
+            zone: None,
+            nearly_full: false,
             session: None,
             connected: false,
             rtt_us: Some(120),
