@@ -8,6 +8,8 @@ set -euo pipefail
 
 # Those of `faasm node` when none are named.
 readonly http_port=7001 quic_port=7101
+# The zones of a new cluster, if it is to have any.
+zones=()
 
 # at ADDRESS PORT: both as one word.
 at() {
@@ -47,8 +49,16 @@ describe_cluster() {
         fi
         issue_certificate $node "$address"
     done
+    if [ ${#zones[@]} -gt 0 ] && [ "$(grep '^zone' "$made")" != "$(for node in $(seq $#); do zone_line "$node"; done)" ]; then
+        fail "the existing cluster has other zones; omit --zones, or set each node's zone in $made"
+    fi
     [ "$(grep -c '^quic' "$made")" = $# ] ||
         fail "the cluster in $data_dir has more hosts than $#; use another directory for a new cluster"
+}
+
+# The line of the cluster file with a node's zone. The zones are assigned in turn.
+zone_line() {
+    [ ${#zones[@]} = 0 ] || printf 'zone = "%s"\n' "${zones[($1 - 1) % ${#zones[@]}]}"
 }
 
 # The file comes last: as long as it is missing, there is no cluster.
@@ -70,6 +80,7 @@ make_cluster() {
             node=$((node + 1))
             printf '\n[[nodes]]\nid = %s\nquic = "%s"\nhttp = "%s"\n' \
                 $node "$(at "$address" $quic_port)" "$(http_of "$address")"
+            zone_line $node
         done
     } >"$made.new"
     mv "$made.new" "$made"

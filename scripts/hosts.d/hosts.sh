@@ -14,7 +14,7 @@ parse_options() {
     while [ $# -gt 0 ]; do
         case $1 in --*=*) set -- "${1%%=*}" "${1#*=}" "${@:2}" ;; esac
         case $1 in
-        --hosts | --data-dir | --binary | --web | --options | --wait)
+        --hosts | --data-dir | --binary | --web | --options | --wait | --zones)
             [ -n "${2:-}" ] || fail "$1 needs a value; see --help"
             case $1 in
             --hosts) file=$2 ;;
@@ -23,6 +23,10 @@ parse_options() {
             --web) web=$2 ;;
             --options) options_file=$2 ;;
             --wait) ready_seconds=$2 ;;
+            --zones)
+                [[ ,$2 =~ ^(,[A-Za-z0-9_-][A-Za-z0-9._-]{0,63})+$ ]] || fail "--zones needs names such as a,b,c"
+                IFS=, read -ra zones <<<"$2"
+                ;;
             esac
             shift
             ;;
