@@ -67,3 +67,4 @@ mod tutorial;
 mod upgrade;
 mod users;
 mod values;
+mod zones;

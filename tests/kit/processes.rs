@@ -43,13 +43,21 @@ impl Processes {
         options: &str,
         environment: Vec<(&'static str, PathBuf)>,
     ) -> Self {
+        Self::with_arguments(&["--nodes", &nodes.to_string()], options, environment)
+    }
+
+    /// Like [`with_environment`](Self::with_environment), with any arguments of `cluster up`.
+    pub fn with_arguments(
+        arguments: &[&str],
+        options: &str,
+        environment: Vec<(&'static str, PathBuf)>,
+    ) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let reaper = reaper(dir.path());
         let mut cluster = Self { bases: Vec::new(), agent: agent(), reaper, environment, dir };
         let file = cluster.dir.path().with_extension("options.toml");
         std::fs::write(&file, options).expect("the options are written");
-        let nodes = nodes.to_string();
-        let up = ["cluster", "up", "--nodes", &nodes, "--options"];
+        let up = [&["cluster", "up"], arguments, &["--options"]].concat();
         let output = cluster.command(&up).arg(&file).output().expect("faasm should start");
         std::fs::remove_file(&file).expect("the options are removed");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
