@@ -49,6 +49,7 @@ const SETTLE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The last report for monitoring.
 #[derive(Clone)]
 struct RecentReport {
+    started: Instant,
     completed: Instant,
     /// The table at the start of the survey. A change of it must show at once.
     placement: Arc<PlacementTable>,
@@ -78,7 +79,18 @@ impl Redundancy {
 
     /// Surveys all nodes now. This takes a few seconds if one of them does not respond.
     pub async fn report(&self) -> RedundancyReport {
-        RedundancyReport::assess(self.node.survey(SurveyScope::Cluster).await)
+        let started = Instant::now();
+        let placement = self.node.consensus.placement();
+        let report = RedundancyReport::assess(self.node.survey(SurveyScope::Cluster).await);
+        // Monitoring must not contradict a wait that has just returned with this report.
+        self.recent.send_modify(|recent| {
+            if recent.as_ref().is_none_or(|recent| recent.started <= started) {
+                let report = Arc::new(report.clone());
+                *recent =
+                    Some(RecentReport { started, completed: Instant::now(), placement, report });
+            }
+        });
+        report
     }
 
     /// Returns a report for monitoring. If a survey takes longer than `timeout`, it continues in
@@ -93,9 +105,7 @@ impl Redundancy {
             if let Ok(permit) = self.refreshing.clone().try_acquire_owned() {
                 let this = self.clone();
                 self.node.net.runtime().spawn(async move {
-                    let report = Arc::new(this.report().await);
-                    let completed = Instant::now();
-                    this.recent.send_replace(Some(RecentReport { completed, placement, report }));
+                    this.report().await;
                     drop(permit);
                 });
             }
