@@ -65,7 +65,7 @@ impl TestNodes {
             net.set_peers(others.map(|(id, at)| PeerSpec::new(*id, at.local_addr())).collect());
         }
         let address =
-            |id: u64| NodeAddress { id, quic: loopback().into(), http: loopback().into() };
+            |id: u64| NodeAddress { id, quic: loopback().into(), http: loopback().into(), zone: None };
         let config = ClusterConfig {
             name: "test".into(),
             id: None,

@@ -41,6 +41,7 @@ pub struct RaftState {
     /// The token and the holder of each write lock.
     locks: BTreeMap<StateKey, (u64, SessionId)>,
     pub version: u16,
+    pub replicas: usize,
 }
 
 #[derive(Default)]
@@ -95,7 +96,7 @@ impl SimRaft {
             net: net.clone(),
             members,
             shards,
-            latest: watch::Sender::new(Arc::new(RaftState { version, ..RaftState::default() })),
+            latest: watch::Sender::new(Arc::new(RaftState { version, replicas: 3, ..RaftState::default() })),
             expiries: Mutex::default(),
             running: Mutex::default(),
             faults: Mutex::default(),
@@ -129,7 +130,7 @@ impl SimRaft {
         tracing::debug!(?changes, %proposer, "changing shards");
         self.append(|state| {
             let live = |node| state.sessions.contains_key(&node);
-            let context = ShardChangeContext { members: &self.members, live: &live, proposer };
+            let context = ShardChangeContext { members: &self.members, live: &live, proposer, replicas: state.replicas };
             Arc::make_mut(&mut state.table).apply(&ShardCommand { changes }, context).is_ok()
         })
     }
@@ -157,16 +158,18 @@ impl SimRaft {
             last_live.extend(state.sessions.keys().map(|node| (*node, now)));
             let health = |node: &NodeId| {
                 let is_replaced = last_live.get(node).is_some_and(|at| now >= *at + REPLACE_AFTER);
-                let mut health = MemberHealth::default();
-                health.live = state.sessions.contains_key(node);
-                health.draining = self.faults.lock().draining.contains(node);
-                health.downtime = if is_replaced { REPLACE_AFTER } else { Duration::ZERO };
+                let health = MemberHealth {
+                    live: state.sessions.contains_key(node),
+                    draining: self.faults.lock().draining.contains(node),
+                    downtime: if is_replaced { REPLACE_AFTER } else { Duration::ZERO },
+                    ..MemberHealth::default()
+                };
                 (*node, health)
             };
-            let inputs = (state.table.clone(), self.members.all().keys().map(health).collect());
+            let inputs = (state.table.clone(), self.members.all().keys().map(health).collect(), state.replicas);
             if planned.as_ref() != Some(&inputs) {
                 let can_create = state.sessions.len() == self.members.all().len();
-                let command = plan::next_changes(&inputs.0, &inputs.1, REPLACE_AFTER, can_create);
+                let command = plan::next_changes(&inputs.0, &inputs.1, inputs.2, REPLACE_AFTER, can_create);
                 let mut changes = command.map(|command| command.changes).unwrap_or_default();
                 changes.retain(|change| change.shard.0 < self.shards);
                 if !changes.is_empty() {

@@ -26,10 +26,12 @@ pub enum FaultKind {
     FailedSync,
     RaftTrouble,
     Drain,
+    /// Switches between three and five replicas.
+    ReplicaCount,
 }
 
 impl FaultKind {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Crash,
         Self::CrashInDiskCall,
         Self::Stop,
@@ -43,6 +45,7 @@ impl FaultKind {
         Self::FailedSync,
         Self::RaftTrouble,
         Self::Drain,
+        Self::ReplicaCount,
     ];
 }
 
@@ -112,6 +115,12 @@ impl SimWorld {
                 let mut faults = self.cluster.raft.faults.lock();
                 faults.indeterminate = indeterminate;
                 faults.lagging.extend(self.rng.random::<bool>().then_some(node.id));
+            }
+            FaultKind::ReplicaCount => {
+                if self.nodes.len() == 5 && self.repairs() {
+                    let replicas = self.pick(&[3, 5]);
+                    self.cluster.raft.append(|state| state.replicas = replicas);
+                }
             }
             FaultKind::Drain => {
                 let draining = &mut self.cluster.raft.faults.lock().draining;

@@ -149,5 +149,5 @@ fn a_disk_that_ignores_syncs_is_found() {
     let inject = |world: &SimWorld| {
         world.nodes.iter().for_each(|node| node.disk.lock().faults.ignores_syncs = true);
     };
-    assert_detected(inject, "");
+    assert_detected(inject, "not healthy");
 }
