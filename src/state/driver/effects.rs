@@ -72,7 +72,9 @@ impl ShardDriver {
         (hosted.dirty, hosted.failed_since_flush) = (false, false);
         let mut effects = hosted.replica.flush(now).into_iter();
         if let Some(doubt) = hosted.replica.take_new_doubt() {
-            self.store.set_doubt(shard, doubt);
+            if self.store.set_doubt(shard, doubt) {
+                self.stale_witnesses.insert(shard);
+            }
             self.has_new_doubts = true;
         }
         let epoch = hosted.replica.serving_epoch();
@@ -109,10 +111,13 @@ impl ShardDriver {
     }
 
     /// The store itself records that a replica has become suspect. If saving the end of that fails,
-    /// the replica is merely suspect again after a restart.
-    pub(super) fn save_doubts(&self) {
-        if let Err(error) = self.store.save_doubts() {
-            tracing::warn!(%error, "failed to record which replicas are suspect; it will be retried");
+    /// the replica is merely suspect again after a restart, but it must not have witnesses then.
+    pub(super) fn save_doubts(&mut self) {
+        match self.store.save_doubts() {
+            Ok(()) => self.stale_witnesses.clear(),
+            Err(error) => {
+                tracing::warn!(%error, "failed to record which replicas are suspect; it will be retried");
+            }
         }
     }
 
@@ -254,6 +259,7 @@ impl ShardDriver {
     }
 
     fn send_messages(&mut self) {
+        self.stale_witnesses.iter().for_each(|shard| self.outbound.discard(*shard));
         let network = &self.ports.network;
         self.outbound.send(|to, batch, body| network.send(to, batch, body));
     }

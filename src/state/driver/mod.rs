@@ -43,7 +43,7 @@ pub(crate) mod row_ops;
 mod tests;
 pub(crate) mod watchers;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
@@ -176,6 +176,8 @@ pub struct ShardDriver {
     pub(super) omitted: OmittedWrites,
     /// Whether a replica has changed what the store must remember about it.
     pub(super) has_new_doubts: bool,
+    /// The replicas that stay silent until the store has forgotten their witnesses.
+    pub(super) stale_witnesses: BTreeSet<ShardId>,
     /// The next batch is delayed until this time, so that more inputs accumulate.
     pub(super) batch_until: Instant,
     next_tick: Instant,
@@ -222,6 +224,7 @@ impl ShardDriver {
             outbound: Outbound::default(),
             omitted: OmittedWrites::default(),
             has_new_doubts: false,
+            stale_witnesses: BTreeSet::new(),
             batch_until: now,
             next_tick: now + TICK,
             has_more_effects: false,

@@ -10,6 +10,7 @@ use faasm_wire::MalformedMessage;
 use faasm_wire::state::replicas::{
     MAX_BATCH, MAX_BODY, MAX_RECORDS, ReplicaBatch, ReplicaMessage, ReplicaMessageKind,
 };
+use faasm_wire::state::shards::ShardId;
 
 /// The maximum payload of a batch. A larger message is sent alone, without copying its payload.
 const MAX_FRAME_BYTES: usize = 64 << 10;
@@ -32,6 +33,10 @@ struct OpenFrame {
 impl Outbound {
     pub fn push(&mut self, to: NodeId, message: ReplicaMessage, body: Bytes) {
         self.queues.entry(to).or_default().push((message, body));
+    }
+
+    pub fn discard(&mut self, shard: ShardId) {
+        self.queues.values_mut().for_each(|queue| queue.retain(|(message, _)| message.shard != shard));
     }
 
     /// Sends all queued messages, in order.
@@ -123,7 +128,6 @@ pub fn split_batch(
 #[cfg(test)]
 mod tests {
     use faasm_wire::state::replicas::{LogPoint, ReplicaEpoch, ReplicaRecordHeader};
-    use faasm_wire::state::shards::ShardId;
 
     use super::*;
 

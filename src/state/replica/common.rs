@@ -122,7 +122,7 @@ impl ReplicaCore {
         self.blank = false;
         self.known_complete = false;
         self.has_diverged = false;
-        self.set_doubt(ReplicaDoubt { trust: ReplicaTrust::Suspect, witnesses: Vec::new() });
+        self.set_doubt(ReplicaDoubt { trust: ReplicaTrust::Suspect, ..self.doubt.clone() });
     }
 
     /// Whether the replica may lack acknowledged records, and so must not serve.
@@ -152,11 +152,6 @@ impl ReplicaCore {
             witnesses.dedup();
         }
         self.set_doubt(ReplicaDoubt { trust: self.doubt.trust, witnesses });
-    }
-
-    /// Records that a primary has completed its takeover, and may commit records from now on.
-    pub fn forget_witnesses(&mut self) {
-        self.set_doubt(ReplicaDoubt { trust: self.doubt.trust, witnesses: Vec::new() });
     }
 
     /// Whether the operator has accepted this replica, and no primary has begun to replace it.

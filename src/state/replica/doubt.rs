@@ -5,8 +5,10 @@
 //! incomplete. A replica that starts incomplete therefore remembers the members of that moment as
 //! *witnesses*, like the eligible leader replicas of Kafka (KIP-966). Nothing is committed without
 //! this replica while it is a member, so a witness still has every committed record after it was
-//! dropped, until this replica follows a primary again. An incomplete primary readmits a witness
-//! that returns.
+//! dropped. This replica forgets its witnesses before it acknowledges a record that could be
+//! committed, and once dropped itself, it is admitted only after that. An incomplete primary readmits
+//! a witness that returns. If another node with data returns, it also hands over to the blank
+//! members, whose witness that may be.
 //!
 //! If no replica is complete, the shard is unavailable until the operator accepts one of them.
 
@@ -104,14 +106,17 @@ impl ReplicaPrimary {
         table.targets.iter().copied().filter(|node| !table.in_sync.contains(node)).find(qualifies)
     }
 
-    /// The member with data that was tried least often, and how often that was.
+    /// The member with data or witnesses that was tried least often, and how often that was.
     fn next_successor(&self, core: &ReplicaCore) -> Option<(u32, NodeId)> {
         let PrimaryStage::Surveying(survey) = &self.stage else { return None };
-        let has_data = |node: &NodeId| {
+        let members = Self::other_members(core);
+        let mut outsiders = survey.logs.iter().filter(|(node, _)| !members.contains(node));
+        let may_have_witness = outsiders.any(|(_, status)| !status.needs_diff);
+        let can_help = |node: &NodeId| {
             let status = survey.logs.get(node);
-            status.is_some_and(|status| !status.needs_diff || *status == ACCEPTED_STATUS)
+            status.is_some_and(|it| !it.needs_diff || *it == ACCEPTED_STATUS || may_have_witness)
         };
         let attempts = |node| (core.handovers.get(&node).copied().unwrap_or(0), node);
-        Self::other_members(core).into_iter().filter(has_data).map(attempts).min()
+        members.iter().copied().filter(can_help).map(attempts).min()
     }
 }

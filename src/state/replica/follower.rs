@@ -137,15 +137,11 @@ impl ReplicaFollower {
         if !is_from_primary || !self.accept_sender(core, from, epoch, round) {
             return Ok(());
         }
-        match kind {
-            ReplicaMessageKind::Append { prev, commit, .. } => {
-                core.forget_witnesses();
-                if prev.epoch == epoch && prev.seq <= commit {
-                    core.committed_elsewhere = core.committed_elsewhere.max(commit);
-                }
-            }
-            ReplicaMessageKind::BeginDiff { .. } => core.forget_witnesses(),
-            _ => {}
+        if let ReplicaMessageKind::Append { prev, commit, .. } = kind
+            && prev.epoch == epoch
+            && prev.seq <= commit
+        {
+            core.committed_elsewhere = core.committed_elsewhere.max(commit);
         }
         if let Some(reason) = core.failure.clone() {
             core.send(from, epoch, round, ReplicaMessageKind::Failed { reason }, Bytes::new());

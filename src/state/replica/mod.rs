@@ -186,18 +186,6 @@ impl ShardReplica {
         self.core.log.last().seq + 1
     }
 
-    /// The last record that this replica knows to be committed.
-    #[cfg(test)]
-    pub fn committed(&self) -> u64 {
-        self.core.commit
-    }
-
-    /// The shard's latest entry in the shard table.
-    #[cfg(test)]
-    pub fn table(&self) -> Option<&ShardEntry> {
-        self.core.table.as_ref()
-    }
-
     /// The failure that took this replica out of service, if any.
     pub fn failure(&self) -> Option<&str> {
         self.core.failure.as_deref()

@@ -13,8 +13,8 @@ use super::checkpoint::FullCheckpointSize;
 use super::checkpoint_items::{
     CheckpointItem, ChunkMetadata, KeyMetadata, StageMetadata, StoredRowItem, WriterSessionMetadata,
 };
-use super::disk::{DiskFile, DiskPath, FileCursor, OpenMode, if_found};
-use super::error::{CheckpointDamage, ShardLoadError, is_medium_error};
+use super::disk::{DiskFile, DiskPath, FileCursor, OpenMode, if_found, is_medium_error};
+use super::error::{CheckpointDamage, ShardLoadError};
 use crate::values::{KeyEntry, ShardValues, StoredChunk};
 
 /// The most chunks in one item.

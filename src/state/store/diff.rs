@@ -36,6 +36,8 @@ use crate::values::{
 const MAX_PART_BYTES: usize = 900 << 10;
 /// The most pages in one request.
 pub const MAX_PAGES: u64 = 224;
+/// The most logged hashes that accompany the pages. With them, a part still fits into a message.
+const MAX_HASHES: usize = 1_024;
 /// The approximate encoded size of a [`ChunkMetadata`].
 const CHUNK_METADATA_BYTES: usize = 40;
 /// The most keys in one part, because each pins a version.
@@ -222,7 +224,10 @@ impl ShardStore {
         let mut replica = self.lock_usable(shard)?;
         require_repair_attempt(&mut replica, damaged, unreplayed)?;
         Ok(if unreplayed.is_none() || replica.values.is_guarded() {
-            DiffPart::UnverifiedPages { ranges, unavailable }
+            let is_sent = |chunk: u64| ranges.iter().any(|it| (it.pages.0..it.pages.0 + it.pages.1).contains(&chunk));
+            let newest_first = replica.values.logged_hashes.iter().rev().filter(|it| is_sent(it.chunk));
+            let hashes = newest_first.map(|it| (it.chunk, it.seq, it.hash)).take(MAX_HASHES).collect();
+            DiffPart::UnverifiedPages { ranges, unavailable, hashes }
         } else {
             DiffPart::UnreplayedPages { ranges, unavailable }
         })

@@ -59,9 +59,9 @@ pub enum DiffPart {
     Rows { rows: Vec<DiffRow>, next: Option<(CallId, u64, u64)>, applied: u64 },
     /// Like `Pages`, but the pages may be ahead of their checksums.
     UnreplayedPages { ranges: Vec<DiffPageRange>, unavailable: Vec<StateKey> },
-    /// Like `Pages`, but the importer must repair those that differ from their checksums. Requires
-    /// protocol version 14.
-    UnverifiedPages { ranges: Vec<DiffPageRange>, unavailable: Vec<StateKey> },
+    /// Like `Pages`, but the importer must repair those that differ from their checksums, unless its
+    /// replay arrives at one of these logged hashes. Requires protocol version 14.
+    UnverifiedPages { ranges: Vec<DiffPageRange>, unavailable: Vec<StateKey>, hashes: Vec<ChunkMetadata> },
     /// Like `Rows`, but some fragments are damaged. Requires protocol version 14.
     UnverifiedRows(Box<UnverifiedRows>),
 }

@@ -12,6 +12,9 @@ use std::sync::Arc;
 use rustix::fs::{Advice, FallocateFlags};
 use rustix::io::Errno;
 
+/// The unit in which a disk fails to read.
+pub const BLOCK_BYTES: usize = 4_096;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OpenMode {
     /// Also opens a directory.
@@ -281,12 +284,10 @@ impl DiskPath {
         self.parent().open(OpenMode::Read)?.sync_all()
     }
 
-    /// Reads the whole file.
+    /// Reads the whole file. Blocks that the disk cannot read are zeros, so the contents need a
+    /// checksum.
     pub fn read(&self) -> io::Result<Vec<u8>> {
-        let file = self.open(OpenMode::Read)?;
-        let mut bytes = vec![0; usize::try_from(file.size()?).map_err(io::Error::other)?];
-        file.read_exact_at(&mut bytes, 0)?;
-        Ok(bytes)
+        Ok(read_around_damage(&*self.open(OpenMode::Read)?)?.0)
     }
 
     /// Creates or overwrites this file, without syncing it.
@@ -378,8 +379,32 @@ pub fn read_available(file: &dyn OpenFile, off: u64, into: &mut [u8]) -> io::Res
     Ok(done)
 }
 
+/// Reads a whole file, with zeros for the blocks that the disk cannot read. Also returns whether there
+/// were any.
+pub fn read_around_damage(file: &dyn OpenFile) -> io::Result<(Vec<u8>, bool)> {
+    let mut bytes = vec![0; usize::try_from(file.size()?).map_err(io::Error::other)?];
+    let try_read = |off: usize, into: &mut [u8]| match read_available(file, off as u64, into) {
+        Err(error) if is_medium_error(&error) => Ok(false),
+        read => read.map(|_| true),
+    };
+    let is_damaged = !try_read(0, &mut bytes)?;
+    if is_damaged {
+        for (index, block) in bytes.chunks_mut(BLOCK_BYTES).enumerate() {
+            if !try_read(index * BLOCK_BYTES, block)? {
+                block.fill(0);
+            }
+        }
+    }
+    Ok((bytes, is_damaged))
+}
+
+/// Whether the device or the file system has reported that stored data is bad.
+pub fn is_medium_error(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG | Errno::UCLEAN))
+}
+
 /// Whether all bytes are zero. Comparing blocks is fast even without optimization.
 pub fn is_zeros(bytes: &[u8]) -> bool {
-    const ZEROS: [u8; 4096] = [0; 4096];
+    const ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
     bytes.chunks(ZEROS.len()).all(|block| *block == ZEROS[..block.len()])
 }

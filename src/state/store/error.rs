@@ -11,9 +11,8 @@ use faasm_util::rlimits::describe_write_error;
 use faasm_wire::MalformedMessage;
 use faasm_wire::state::repair::StoredItem;
 use faasm_wire::state::shards::ShardId;
-use rustix::io::Errno;
 
-use super::disk::DiskPath;
+use super::disk::{DiskPath, is_medium_error};
 use crate::values::ApplyFault;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -60,11 +59,6 @@ fn with_context(context: &str, error: &io::Error) -> String {
 
 fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
-}
-
-/// Whether the device or the file system has reported that stored data is bad.
-pub(super) fn is_medium_error(error: &io::Error) -> bool {
-    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG | Errno::UCLEAN))
 }
 
 /// Classifies the error of anything but a read, and prefixes its message with `context`.
@@ -206,6 +200,8 @@ impl From<ShardLoadError> for ReplicaFault {
 
 #[cfg(test)]
 mod tests {
+    use rustix::io::Errno;
+
     use super::*;
 
     #[test]

@@ -21,7 +21,7 @@ use super::removal::OldReplica;
 use super::shard::StoredShard;
 use super::{ShardStore, StoreError};
 use crate::values::{
-    ApplyFault, BOUND_BYTES, BOUNDS_PER_PAGE, BoundsFile, FIRST_IMPORTED_FILE, FileId, KeyEntry,
+    ApplyFault, BOUND_BYTES, BOUNDS_PER_PAGE, BoundsFile, FIRST_IMPORTED_FILE, FileId, KeyEntry, LoggedHash,
     ShardFileSystem, ShardValues, StageId, StagedBytes, StoredRow,
 };
 
@@ -92,6 +92,14 @@ impl ShardStore {
             || StoreError::InvalidRequest(format!("no import of {shard} is in progress"));
         let import = import.as_mut().ok_or_else(not_started)?;
         import.values.repairs |= self.repairs();
+        if let DiffPart::UnverifiedPages { hashes, .. } = &part {
+            // The commit that completes the import makes them durable.
+            for hash in hashes.iter().map(|&(chunk, seq, hash)| LoggedHash { seq, chunk, hash }) {
+                self.log.pending_hashes().add(shard, hash);
+                import.values.last_hashed = import.values.last_hashed.max(hash.seq);
+                import.values.logged_hashes.insert(hash);
+            }
+        }
         let next = import.import_part(part, &bytes, files);
         let next = next.map_err(|fault| StoreError::from_fault(shard, &fault))?;
         import.complete = next.is_none();
@@ -192,7 +200,7 @@ impl StoreImport {
             }
             DiffPart::Pages { ranges, unavailable }
             | DiffPart::UnreplayedPages { ranges, unavailable }
-            | DiffPart::UnverifiedPages { ranges, unavailable } => {
+            | DiffPart::UnverifiedPages { ranges, unavailable, .. } => {
                 self.import_pages(&ranges, may_differ, bytes, files)?;
                 self.relist(unavailable);
             }

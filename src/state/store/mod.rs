@@ -201,9 +201,12 @@ impl ShardStore {
         self.options.is_temporary
     }
 
-    /// Replaces what a replica must remember. [`Self::save_doubts`] makes it durable.
-    pub fn set_doubt(&self, shard: ShardId, doubt: ReplicaDoubt) {
+    /// Replaces what a replica must remember. [`Self::save_doubts`] makes it durable. Returns
+    /// whether the replica has forgotten its witnesses.
+    pub fn set_doubt(&self, shard: ShardId, doubt: ReplicaDoubt) -> bool {
+        let has_forgotten = doubt.witnesses.is_empty() && !self.doubts.get(shard).witnesses.is_empty();
         self.doubts.set(shard, doubt);
+        has_forgotten
     }
 
     pub fn save_doubts(&self) -> Result<(), StoreError> {

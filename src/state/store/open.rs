@@ -138,7 +138,12 @@ fn repair_log(store: &StoreOptions, quarantine: &Quarantine) -> Result<bool, Sto
     if !replacement.exists().map_err(failed)? {
         let damaged = match inspect(&store.dir).map_err(failed)? {
             LogCondition::Intact => return Ok(true),
-            LogCondition::Unknown => return Ok(false),
+            LogCondition::Unreadable if store.has_peers => {
+                let moved_to = quarantine.take_log(&path)?;
+                tracing::error!(%moved_to, "the state log is unreadable; rebuilding all replicas from other nodes");
+                return Ok(false);
+            }
+            LogCondition::Unknown | LogCondition::Unreadable => return Ok(false),
             LogCondition::Damaged(damaged) => damaged,
         };
         let has_files = !damaged.files.is_empty();

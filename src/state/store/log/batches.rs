@@ -8,15 +8,12 @@ use std::io;
 use std::ops::Range;
 
 use super::layout::{KEY_LOG_ID, NODE_REGION};
-use crate::store::disk::{DiskPath, OpenMode, is_zeros, read_available};
-use crate::store::error::is_medium_error;
+use crate::store::disk::{BLOCK_BYTES, DiskPath, OpenMode, is_zeros, read_around_damage};
 
 /// The magic text, format version 2, and no alignment.
 const FILE_HEADER: &[u8] =
     b"RAFT-LOG-FILE-HEADER-9986AB3E47F320B394C8E84916EB0ED5\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\0";
 const BATCH_HEADER_BYTES: usize = 16;
-/// The unit in which a file is read if the disk cannot read all of it.
-const BLOCK_BYTES: usize = 4_096;
 
 /// One of the engine's files.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -91,20 +88,7 @@ impl LogFileContents {
         let file = dir.join(&name.name).open(OpenMode::Read)?;
         file.sync_data()?;
         file.evict(0, 0);
-        let mut bytes = vec![0; usize::try_from(file.size()?).map_err(io::Error::other)?];
-        let try_read = |off: usize, into: &mut [u8]| match read_available(&*file, off as u64, into)
-        {
-            Err(error) if is_medium_error(&error) => Ok(false),
-            read => read.map(|_| true),
-        };
-        let has_unreadable_blocks = !try_read(0, &mut bytes)?;
-        if has_unreadable_blocks {
-            for (index, block) in bytes.chunks_mut(BLOCK_BYTES).enumerate() {
-                if !try_read(index * BLOCK_BYTES, block)? {
-                    block.fill(0);
-                }
-            }
-        }
+        let (bytes, has_unreadable_blocks) = read_around_damage(&*file)?;
         Ok(Self { bytes, number: name.number, has_unreadable_blocks })
     }
 

@@ -10,8 +10,7 @@ use super::batches::{Batch, BatchItem, LogFileContents, LogFileName};
 use super::layout::{KEY_COMMITS, KEY_LOG_ID, KEY_METADATA, KEY_SUMMARY, shard_of};
 use super::summary::{self, LogSummary, ShardLogSummary};
 use crate::store::LOG_DIR;
-use crate::store::disk::{DiskPath, OpenMode, if_found};
-use crate::store::error::is_medium_error;
+use crate::store::disk::{DiskPath, OpenMode, if_found, is_medium_error};
 
 pub enum LogCondition {
     /// The engine will find every durable commit. At most the last write is torn.
@@ -20,6 +19,8 @@ pub enum LogCondition {
     Damaged(DamagedLog),
     /// There is no summary of the last durable commit.
     Unknown,
+    /// Like `Unknown`, and the disk cannot read some blocks, so the engine would fail.
+    Unreadable,
 }
 
 pub struct DamagedLog {
@@ -45,6 +46,7 @@ struct LogInspection {
     log_id: Option<u64>,
     found: Vec<FoundShard>,
     has_damage: bool,
+    has_unreadable_blocks: bool,
 }
 
 /// Inspects the log of the store in `dir`, and changes nothing.
@@ -61,6 +63,7 @@ pub fn inspect(dir: &DiskPath) -> io::Result<LogCondition> {
         last_commit: 0,
         found: vec![FoundShard::default(); usize::from(SHARDS)],
         has_damage: false,
+        has_unreadable_blocks: false,
     };
     for queue in files.chunk_by(|one, next| one.is_append == next.is_append) {
         inspection.add_queue(&log, queue)?;
@@ -83,7 +86,7 @@ impl LogInspection {
         let mut is_torn = false;
         for (index, name) in queue.iter().enumerate() {
             let file = LogFileContents::read(log, name)?;
-            self.has_damage |= file.has_unreadable_blocks;
+            self.has_unreadable_blocks |= file.has_unreadable_blocks;
             if index + 1 == queue.len() && file.is_empty() {
                 break;
             }
@@ -138,11 +141,11 @@ impl LogInspection {
     fn into_condition(self, files: Vec<LogFileName>) -> LogCondition {
         let required = self.confirmed.max(self.last_commit);
         let Some(expected) = self.expected.filter(|expected| expected.commit >= required) else {
-            return LogCondition::Unknown;
+            return if self.has_unreadable_blocks { LogCondition::Unreadable } else { LogCondition::Unknown };
         };
         let is_complete = self.last_commit == expected.commit
             && self.found.iter().zip(&expected.shards).all(|(found, shard)| found.matches(shard));
-        if is_complete && !self.has_damage {
+        if is_complete && !self.has_damage && !self.has_unreadable_blocks {
             LogCondition::Intact
         } else {
             LogCondition::Damaged(DamagedLog { expected, files })

@@ -49,8 +49,7 @@ use self::steps::{add_step, add_summary, advance, summarize};
 pub use self::summary::SUMMARY_FILE;
 use self::summary::{LogSummary, SummaryFile};
 use super::StoreError;
-use super::disk::{DiskPath, OpenMode};
-use super::error::is_medium_error;
+use super::disk::{DiskPath, OpenMode, is_medium_error};
 use crate::values::LoggedHash;
 
 /// With more threads, the order of the reads would not be deterministic.

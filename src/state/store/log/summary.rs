@@ -13,7 +13,6 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::layout::ShardLogMetadata;
 use crate::store::disk::{DiskFile, DiskPath, OpenMode, if_found};
-use crate::store::error::is_medium_error;
 
 pub const SUMMARY_FILE: &str = "log-summary";
 /// The file starts with the parts that every commit changes. The whole summary follows here.
@@ -68,11 +67,7 @@ pub struct StoredSummary {
 
 /// Reads the file in a store's directory, and changes nothing.
 pub fn read(dir: &DiskPath) -> io::Result<StoredSummary> {
-    let bytes = match if_found(dir.join(SUMMARY_FILE).read()) {
-        Err(error) if is_medium_error(&error) => None,
-        read => read?,
-    };
-    let bytes = bytes.unwrap_or_default();
+    let bytes = if_found(dir.join(SUMMARY_FILE).read())?.unwrap_or_default();
     let ends = decode_ends(&bytes);
     let mut commit = ends.as_ref().map_or(0, |ends| ends[1]);
     let whole = decode_whole(bytes.get(SUMMARY_OFFSET..).unwrap_or_default());
