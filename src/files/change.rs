@@ -60,6 +60,10 @@ impl ByteSource {
 }
 
 impl PieceId {
+    /// Stands for file data that was damaged in a log when that was compacted. No such piece is
+    /// stored, and reading it fails.
+    pub const DAMAGED: Self = Self { created_ms: 1, random: u64::MAX, pack_len: 0 };
+
     /// A new id. `pack_len` is the length of a piece that holds several files, and otherwise 0.
     pub fn random(pack_len: u32) -> Self {
         let random = rand::random::<u64>() & !COMPACTED_PIECE;

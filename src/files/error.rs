@@ -43,4 +43,8 @@ pub enum FileError {
     /// The entry is in one of a function's layers.
     #[error("read-only file system")]
     ReadOnly,
+    /// Stored data fails its checksum on every running replica. It is never the result of a logged
+    /// change.
+    #[error("the stored data is damaged, and no running node has an intact copy")]
+    Damaged,
 }

@@ -1,6 +1,9 @@
 //! Log compaction. A node seals the log, moves the file data in it to packs, and creates the next
 //! log, which begins with a snapshot of the tree. Reads continue in the meantime, but writes wait
 //! for the new log.
+//!
+//! Damaged data does not stop a compaction. In a piece, it stays where it is. In the log, it is
+//! replaced by [`PieceId::DAMAGED`], so that reading that part of its file continues to fail.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -61,8 +64,8 @@ impl TreeMount {
     fn is_wasteful(&self) -> bool {
         let state = self.state.lock();
         let (tree, (snapshot, log_size)) = (&state.replay.tree, state.replay.sizes());
-        let in_packs =
-            sparse_packs(tree).into_iter().map(|(pack, live)| u64::from(pack.pack_len) - live);
+        let sparse = sparse_packs(tree, &self.damaged_pieces.lock());
+        let in_packs = sparse.into_iter().map(|(pack, live)| u64::from(pack.pack_len) - live);
         let in_log = tree.usage().in_log();
         let rewritten = snapshot - state.replay.stale_snapshot_bytes() + in_log;
         let garbage = log_size.saturating_sub(rewritten) + in_packs.sum::<u64>();
@@ -104,7 +107,7 @@ impl TreeMount {
         let _guard = self.compacting.lock().await;
         // Other errors would be mistaken for the result of the caller's change.
         self.take_over().await.map_err(|error| match error {
-            FileError::NoSpace => error,
+            FileError::NoSpace | FileError::Damaged => error,
             _ => FileError::Unavailable,
         })
     }
@@ -166,7 +169,8 @@ impl TreeMount {
         log: u64,
         packs: &mut Vec<PieceId>,
     ) -> Result<(), FileError> {
-        let mut moved = extents_to_move(tree).into_iter().peekable();
+        let damaged = self.damaged_pieces.lock().clone();
+        let mut moved = extents_to_move(tree, &damaged).into_iter().peekable();
         while moved.peek().is_some() {
             let (mut group, mut size) = (Vec::new(), 0);
             while size < PACK_SIZE
@@ -177,11 +181,21 @@ impl TreeMount {
             }
             let mut data = vec![0; size as usize];
             let parts = group.iter().map(|(_, at, extent)| (*at as usize, *extent)).collect();
-            if !self.gather(parts, log, &mut data).await? {
+            let is_present = match self.gather(parts, log, &mut data).await {
+                Err(FileError::Damaged) => {
+                    self.gather_intact(tree, log, &mut group, &mut data).await?
+                }
+                gathered => gathered?,
+            };
+            if !is_present {
                 // Another node has finished this compaction, and deleted what it moved.
                 return Err(FileError::Unavailable);
             }
-            let pack = PieceId::compacted(u32::try_from(size).map_err(|_| FileError::TooLarge)?);
+            if group.is_empty() {
+                continue;
+            }
+            let len = u32::try_from(data.len()).map_err(|_| FileError::TooLarge)?;
+            let pack = PieceId::compacted(len);
             packs.push(pack);
             self.shared_log()?.put_piece(pack, vec![data.into()]).await?;
             tree.relocate(group.into_iter().map(|(file, at, extent)| {
@@ -190,12 +204,52 @@ impl TreeMount {
         }
         Ok(())
     }
+
+    /// Reads the extents of a pack one by one, and leaves the damaged ones out of `group` and
+    /// `data`. Returns false if an extent has been deleted.
+    async fn gather_intact(
+        &self,
+        tree: &mut FileTree,
+        log: u64,
+        group: &mut Vec<(Inode, u64, FileExtent)>,
+        data: &mut Vec<u8>,
+    ) -> Result<bool, FileError> {
+        let mut size = 0;
+        for (file, _, extent) in std::mem::take(group) {
+            let target = &mut data[size..size + extent.len as usize];
+            match (self.fetch_exact(extent.source, log, target).await, extent.source) {
+                (Ok(true), _) => {
+                    group.push((file, size as u64, extent));
+                    size += extent.len as usize;
+                }
+                (Ok(false), _) => return Ok(false),
+                (Err(FileError::Damaged), ByteSource::Piece(piece, _)) => {
+                    self.damaged_pieces.lock().insert(piece);
+                }
+                (Err(FileError::Damaged), ByteSource::Log(_)) => {
+                    tracing::error!(
+                        inode = ?file,
+                        offset = extent.off,
+                        len = extent.len,
+                        "a part of a file is damaged on all replicas; reading it fails until it \
+                         is overwritten"
+                    );
+                    let source = ByteSource::Piece(PieceId::DAMAGED, extent.off);
+                    tree.relocate([(file, FileExtent { source, ..extent })]);
+                }
+                (Err(error), _) => return Err(error),
+            }
+        }
+        data.truncate(size);
+        Ok(true)
+    }
 }
 
 /// The packs of which at least a quarter is garbage, with their live bytes, emptiest first.
-fn sparse_packs(tree: &FileTree) -> Vec<(PieceId, u64)> {
+fn sparse_packs(tree: &FileTree, damaged: &HashSet<PieceId>) -> Vec<(PieceId, u64)> {
     let is_sparse = |(piece, live): &(PieceId, u64)| live * 4 <= u64::from(piece.pack_len) * 3;
     let mut packs: Vec<_> = tree.usage().pieces().filter(is_sparse).collect();
+    packs.retain(|(pack, _)| !damaged.contains(pack));
     packs.sort_unstable_by_key(|(piece, live)| (live * 1_000 / u64::from(piece.pack_len), *piece));
     let mut total = 0;
     packs.retain(|(_, live)| {
@@ -206,8 +260,9 @@ fn sparse_packs(tree: &FileTree) -> Vec<(PieceId, u64)> {
 }
 
 /// The extents that are in the log, in sparse packs or fragments, sorted by file and offset.
-fn extents_to_move(tree: &FileTree) -> Vec<(Inode, FileExtent)> {
-    let sparse: HashSet<PieceId> = sparse_packs(tree).into_iter().map(|(pack, _)| pack).collect();
+fn extents_to_move(tree: &FileTree, damaged: &HashSet<PieceId>) -> Vec<(Inode, FileExtent)> {
+    let sparse: HashSet<PieceId> =
+        sparse_packs(tree, damaged).into_iter().map(|(pack, _)| pack).collect();
     let mut moved = Vec::new();
     for (file, extents) in tree.files() {
         let (mut parts, mut before) = (extents.iter().peekable(), None);
@@ -217,6 +272,7 @@ fn extents_to_move(tree: &FileTree) -> Vec<(Inode, FileExtent)> {
                     || parts.peek().is_some_and(|after| can_merge(&extent, after)));
             let moves = match extent.source {
                 ByteSource::Log(_) => true,
+                ByteSource::Piece(piece, _) if damaged.contains(&piece) => false,
                 ByteSource::Piece(piece, _) => is_fragment || sparse.contains(&piece),
             };
             moved.extend(moves.then_some((file, extent)));

@@ -38,7 +38,7 @@ impl TreeMount {
         }
         let fetch = |run: SourceRun| async move {
             let mut bytes = vec![0; run.len as usize];
-            let is_present = self.fetch_exact(run.source, log, &mut bytes).await?;
+            let is_present = self.fetch_run(&run, log, &mut bytes).await?;
             Ok(is_present.then_some((run, bytes)))
         };
         let runs = stream::iter(group_into_runs(parts));
@@ -49,6 +49,27 @@ impl TreeMount {
                 let from = (position(extent.source).1 - position(run.source).1) as usize;
                 let len = extent.len as usize;
                 buffer[at..at + len].copy_from_slice(&bytes[from..from + len]);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Fills `buffer` with a run. Damage between its extents does not fail it.
+    async fn fetch_run(
+        &self,
+        run: &SourceRun,
+        log: u64,
+        buffer: &mut [u8],
+    ) -> Result<bool, FileError> {
+        match self.fetch_exact(run.source, log, buffer).await {
+            Err(FileError::Damaged) if run.parts.len() > 1 => {}
+            result => return result,
+        }
+        for (_, extent) in &run.parts {
+            let from = (position(extent.source).1 - position(run.source).1) as usize;
+            let target = &mut buffer[from..from + extent.len as usize];
+            if !self.fetch_exact(extent.source, log, target).await? {
+                return Ok(false);
             }
         }
         Ok(true)
@@ -88,6 +109,7 @@ impl TreeMount {
             ByteSource::Log(at) => {
                 store.read(log, at.checked_sub(log).ok_or(FileError::NotFound)?, max).await
             }
+            ByteSource::Piece(PieceId::DAMAGED, _) => Err(FileError::Damaged),
             ByteSource::Piece(piece, at) => self.read_piece(store.as_ref(), (piece, at), max).await,
         }
     }
@@ -106,7 +128,11 @@ impl TreeMount {
             }
             read_ahead.fetch_size((log, source), len)
         };
-        let bytes = self.fetch_from(source, log, max).await?;
+        let bytes = match self.fetch_from(source, log, max).await {
+            // The damage may be in the data of another file.
+            Err(FileError::Damaged) if max > len => self.fetch_from(source, log, len).await?,
+            fetched => fetched?,
+        };
         if let Some(share) = self.budget.share(bytes.len() as u64) {
             self.read_ahead.lock().add((log, source), bytes.clone(), share);
         }

@@ -24,7 +24,7 @@ pub(crate) mod notice;
 pub(crate) mod private;
 mod refresh;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -65,6 +65,8 @@ pub struct TreeMount {
     pub(crate) refreshes: RefreshState,
     /// Held while this node compacts the log.
     pub(crate) compacting: AsyncMutex<()>,
+    /// The pieces in which a compaction has found damage, and which it therefore leaves in place.
+    damaged_pieces: Mutex<HashSet<PieceId>>,
     pub(crate) uploads: Semaphore,
     /// Wakes lock waiters when this node releases a lock.
     pub(crate) unlocked: Notify,
@@ -132,6 +134,7 @@ impl TreeMount {
             budget,
             refreshes: RefreshState::new(None),
             compacting: AsyncMutex::default(),
+            damaged_pieces: Mutex::default(),
             uploads: Semaphore::new(MAX_CONCURRENT_UPLOADS),
             unlocked: Notify::new(),
             broken: AtomicBool::new(false),

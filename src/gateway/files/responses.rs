@@ -104,6 +104,11 @@ pub fn api_error(error: FileError, path: &FilePath) -> ApiError {
         ),
         FileError::Invalid | FileError::Loop => with_hint(Errno::Inval, ""),
         FileError::Outside | FileError::Denied | FileError::ReadOnly => with_hint(Errno::Perm, ""),
+        FileError::Damaged => with_hint(
+            Errno::Io,
+            "; start any nodes that are down, or replace the file, delete it or restore it from a \
+             backup",
+        ),
         FileError::Unavailable => with_hint(
             Errno::Unavailable,
             "; a change may still have been applied; check the nodes with `faasm nodes`",

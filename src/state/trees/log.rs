@@ -192,6 +192,7 @@ pub(super) fn to_file_error(error: &StateError) -> FileError {
         StateError::Rejected(OpRejection::Missing) => FileError::NotFound,
         StateError::Rejected(OpRejection::TooBig(_)) => FileError::Quota,
         StateError::Rejected(OpRejection::NoSpace) => FileError::NoSpace,
+        StateError::Rejected(OpRejection::Damaged(_)) => FileError::Damaged,
         error => {
             tracing::debug!(%error, "the storage of a file tree is unavailable");
             FileError::Unavailable
