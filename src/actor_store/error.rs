@@ -8,6 +8,9 @@ use faasm_types::id::FunctionKey;
 use faasm_wire::actors::{ActorId, NO_SPACE_PREFIX};
 use faasm_wire::state::OpRejection;
 
+const NO_INTACT_COPY: &str = "no running node has an intact copy; start any nodes that are down, \
+                              or delete the actor with `faasm actors rm`";
+
 /// A write that fails has changed nothing, unless the error is [`Self::Indeterminate`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ActorStoreError {
@@ -34,11 +37,24 @@ pub enum ActorStoreError {
     VersionLost { actor: ActorId, number: u64 },
     #[error("the stored state of actor {0} is damaged: {1}")]
     Damaged(ActorId, &'static str),
+    /// The store has rejected a write that needs a damaged part of the state.
+    #[error("the actor's stored state is damaged: {NO_INTACT_COPY}")]
+    WriteOverDamage,
     #[error("the key of the actor's state is unavailable: {0}")]
     Key(#[from] SecretError),
 }
 
 impl ActorStoreError {
+    /// The error of a failed read of an actor's value.
+    pub(crate) fn of_read(actor: &ActorId, error: StateError) -> Self {
+        match error {
+            StateError::Rejected(OpRejection::Damaged(_)) => {
+                Self::Damaged(actor.clone(), NO_INTACT_COPY)
+            }
+            other => other.into(),
+        }
+    }
+
     /// Whether `error` was [`Self::Quota`] or [`Self::DiskFull`]. Its code is not enough, because
     /// a damaged actor or the committed failure of a turn can have the same.
     pub fn is_out_of_space(error: &CallError) -> bool {
@@ -50,7 +66,10 @@ impl ActorStoreError {
             Self::Conflict => Errno::Again,
             Self::Indeterminate(_) | Self::Unavailable(_) => Errno::Unavailable,
             Self::Quota(_) => Errno::Quota,
-            Self::DiskFull | Self::VersionLost { .. } | Self::Damaged(..) => Errno::Io,
+            Self::DiskFull
+            | Self::VersionLost { .. }
+            | Self::Damaged(..)
+            | Self::WriteOverDamage => Errno::Io,
             Self::NoFunction(_) => Errno::NoEnt,
             Self::NotAnActorFunction(_) => Errno::Inval,
             Self::Key(error) => CallError::from(error.clone()).code,
@@ -64,6 +83,7 @@ impl From<StateError> for ActorStoreError {
             StateError::Rejected(OpRejection::Mismatch(_)) => Self::Conflict,
             StateError::Rejected(OpRejection::TooBig(reason)) => Self::Quota(reason),
             StateError::Rejected(OpRejection::NoSpace) => Self::DiskFull,
+            StateError::Rejected(OpRejection::Damaged(_)) => Self::WriteOverDamage,
             StateError::Indeterminate(reason) => Self::Indeterminate(reason),
             other => Self::Unavailable(other.to_string()),
         }

@@ -25,6 +25,8 @@ pub enum ActorScope {
 pub struct ActorPage {
     /// It omits actors that were deleted recently, so even an empty page may have a next.
     pub actors: Vec<StoredActor>,
+    /// The actors whose headers cannot be read.
+    pub damaged: Vec<ActorId>,
     /// The `after` of the next page, unless this is known to be the last.
     pub next: Option<ActorId>,
 }
@@ -74,11 +76,19 @@ impl ActorStore {
         let next = ids.last().filter(|_| has_more).cloned();
         let lookups =
             stream::iter(ids).map(|id| async move { self.lookup_with_deleted(&id).await });
-        let found: Vec<_> = lookups.buffered(CONCURRENT_LOOKUPS).boxed().try_collect().await?;
-        Ok(ActorPage { actors: found.into_iter().flatten().collect(), next })
+        let mut lookups = lookups.buffered(CONCURRENT_LOOKUPS).boxed();
+        let mut page = ActorPage { actors: Vec::new(), damaged: Vec::new(), next };
+        while let Some(found) = lookups.next().await {
+            match found {
+                Err(ActorStoreError::Damaged(id, _)) => page.damaged.push(id),
+                found => page.actors.extend(found?),
+            }
+        }
+        Ok(page)
     }
 
-    /// Yields every actor that exists throughout the scan, and possibly others.
+    /// Yields every actor that exists throughout the scan, and possibly others. Fails at a damaged
+    /// one, because callers delete what no actor uses.
     pub fn scan<'a>(
         &'a self,
         scope: &'a ActorScope,
@@ -94,6 +104,9 @@ impl ActorStore {
             stream::try_unfold(Some(None), move |cursor: Option<Option<ActorId>>| async move {
                 let Some(after) = cursor else { return Ok::<_, ActorStoreError>(None) };
                 let page = self.list_with_deleted(scope, after.as_ref(), MAX_LISTED).await?;
+                if let Some(id) = page.damaged.first() {
+                    return Err(ActorStoreError::Damaged(id.clone(), "its header is unreadable"));
+                }
                 Ok(Some((stream::iter(page.actors).map(Ok), page.next.map(Some))))
             });
         pages.try_flatten().boxed()
@@ -101,7 +114,9 @@ impl ActorStore {
 
     pub async fn has_actors(&self, function: &FunctionKey) -> Result<bool, ActorStoreError> {
         let scope = ActorScope::Function(function.clone());
-        let ActorPage { actors, next } = self.list(&scope, None, 1).await?;
-        Ok(!actors.is_empty() || (next.is_some() && self.scan(&scope).try_next().await?.is_some()))
+        let ActorPage { actors, damaged, next } = self.list(&scope, None, 1).await?;
+        Ok(!actors.is_empty()
+            || !damaged.is_empty()
+            || (next.is_some() && self.scan(&scope).try_next().await?.is_some()))
     }
 }

@@ -65,7 +65,7 @@ async fn read_range(
     let value = store.value(&actor.id);
     let read = match value.read_written((range.start, range.end), Some(actor.revision)).await {
         Err(StateError::Rejected(OpRejection::Retry)) => return Err(ActorStoreError::Conflict),
-        read => read?,
+        read => read.map_err(|error| ActorStoreError::of_read(&actor.id, error))?,
     };
     match &read.parts[..] {
         [(_, bytes)] if bytes.len() as u64 == range.end - range.start => Ok(bytes.clone()),

@@ -64,7 +64,7 @@ impl ActorStore {
     ) -> Result<Option<StoredActor>, ActorStoreError> {
         let first = match self.value(id).read_first(ByteExtent { off: 0, len: CHUNK }).await {
             Err(StateError::Rejected(OpRejection::Missing)) => return Ok(None),
-            first => first?,
+            first => first.map_err(|error| ActorStoreError::of_read(id, error))?,
         };
         let header = StoredHeader::decode(&first.bytes)
             .filter(|header| header.layout.checkpoint_bytes <= first.len - HEADER_BYTES as u64)
@@ -85,6 +85,18 @@ impl ActorStore {
     pub async fn delete(&self, actor: &StoredActor) -> Result<(), ActorStoreError> {
         self.value(&actor.id).delete(WriteCondition::Version(actor.revision)).await?;
         Ok(())
+    }
+
+    /// Deletes an actor whose header is damaged. Returns false if it has become readable, or is gone.
+    pub async fn delete_damaged(&self, id: &ActorId) -> Result<bool, ActorStoreError> {
+        let value = self.value(id);
+        let Some(stat) = value.stat().await? else { return Ok(false) };
+        match self.lookup_with_deleted(id).await {
+            Err(ActorStoreError::Damaged(..)) => {}
+            found => return found.map(|_| false),
+        }
+        value.delete(WriteCondition::Version(stat.version)).await?;
+        Ok(true)
     }
 
     /// Deletes the actor even if it has been written since, but not a successor of the same name.

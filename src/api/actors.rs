@@ -35,6 +35,9 @@ pub struct ActorView {
 pub struct ActorsView {
     /// The actors on this page.
     pub actors: Vec<ActorView>,
+    /// The actors on this page that cannot be described, because their stored state is damaged.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub damaged: Vec<String>,
     /// The `after` parameter for the next page; absent on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,

@@ -25,6 +25,9 @@ impl From<StateError> for JobStoreError {
         match error {
             StateError::Rejected(OpRejection::TooBig(reason)) => Self::Quota(reason),
             StateError::Rejected(OpRejection::NoSpace) => Self::DiskFull,
+            StateError::Rejected(OpRejection::Damaged(_)) => {
+                Self::Corrupt("no running node has an intact copy of a part of it")
+            }
             other => Self::Unavailable(other.to_string()),
         }
     }

@@ -14,6 +14,7 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 
+use super::call_store::CallStoreError;
 use super::durable::AdmittedCall;
 use super::encoding::StoredSpec;
 use super::invoker::Invoker;
@@ -102,7 +103,15 @@ async fn adopt(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
         }
         return Ok(());
     }
-    let (stored_spec, input) = rows.read_spec(row).await?;
+    let (stored_spec, input) = match rows.read_encoded_spec(row).await {
+        // A failed call keeps its input, so it can be retried if an intact replica returns.
+        Err(error @ CallStoreError::Damaged(_)) if row.schedule.is_empty() => {
+            fence_on_all_nodes(invoker, row).await?;
+            invoker.records.fail_row(row, error.into()).await?;
+            return Ok(());
+        }
+        encoded => StoredSpec::decode(&encoded?)?,
+    };
     if !row.schedule.is_empty() {
         return schedules::fire(&invoker.records, row, stored_spec, &input).await;
     }

@@ -36,6 +36,9 @@ pub enum CallStoreError {
     Full(String),
     #[error("the cluster's disks are full")]
     DiskFull,
+    /// No running node has an intact copy of a part of the call that this text names.
+    #[error("{0}")]
+    Damaged(String),
 }
 
 impl From<CallStoreError> for CallError {
@@ -47,6 +50,7 @@ impl From<CallStoreError> for CallError {
             }
             CallStoreError::Full(reason) => Self::new(Errno::Quota, reason),
             CallStoreError::DiskFull => Self::new(Errno::Full, error.to_string()),
+            CallStoreError::Damaged(reason) => Self::new(Errno::Io, reason),
         }
     }
 }
@@ -266,12 +270,16 @@ impl RowClient {
 
     /// Reads a call's stored spec and input.
     pub async fn read_spec(&self, row: &CallRow) -> Result<(StoredSpec, Bytes), CallError> {
+        StoredSpec::decode(&self.read_encoded_spec(row).await?)
+    }
+
+    pub async fn read_encoded_spec(&self, row: &CallRow) -> Result<Bytes, CallStoreError> {
         // A schedule can be replaced between two chunks, which changes its token.
         let is_same = |current: &CallRow| {
             (current.fencing_token, current.requested_us) == (row.fencing_token, row.requested_us)
         };
         let op = |from| RowOp::Read { spec: true, offset: from };
-        StoredSpec::decode(&self.read(row.call, op, row.spec_len, is_same).await?)
+        self.read(row.call, op, row.spec_len, is_same).await
     }
 
     /// Reads a range of a call's encoded outcome.

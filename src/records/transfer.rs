@@ -77,10 +77,10 @@ impl Records {
     pub async fn export_call(&self, call: CallId) -> Result<Option<TransferredCall>, CallError> {
         let mut result = self.read_call(call).await;
         for _ in 1..MAX_READ_ATTEMPTS {
-            if result.is_ok() {
-                break;
+            match &result {
+                Err(error) if error.code != Errno::Io => result = self.read_call(call).await,
+                _ => break,
             }
-            result = self.read_call(call).await;
         }
         let Some(mut exported) = result? else { return Ok(None) };
         if exported.row.phase == RowPhase::Running

@@ -54,7 +54,7 @@ impl Destination {
 pub enum StateError {
     /// The primary rejected it. This never holds [`OpRejection::NotOwner`] or
     /// [`OpRejection::Unavailable`], which are retried until the deadline.
-    #[error("the shard's primary rejected the operation: {0:?}")]
+    #[error("{}", describe_rejection(.0))]
     Rejected(OpRejection),
     /// It could not be performed before the deadline.
     #[error("{0}")]
@@ -62,6 +62,13 @@ pub enum StateError {
     /// A write was not acknowledged, but may have been or may still be applied.
     #[error("{0}")]
     Indeterminate(String),
+}
+
+fn describe_rejection(rejection: &OpRejection) -> String {
+    match rejection {
+        OpRejection::Damaged(reason) => reason.clone(),
+        other => format!("the shard's primary rejected the operation: {other:?}"),
+    }
 }
 
 impl StateError {

@@ -101,7 +101,17 @@ impl ActorShell {
     /// An active actor is deleted by its owner, whose instance must not outlive it.
     pub async fn delete_actor(self: &Arc<Self>, actor: &ActorId) -> Result<bool, CallError> {
         self.calls.node.check_actors_allowed()?;
-        let Some(mut stored) = self.store.lookup(actor).await? else { return Ok(false) };
+        let found = match self.store.lookup(actor).await {
+            // Its owner is unknown. An activation ends when its next commit finds no value.
+            Err(ActorStoreError::Damaged(..)) => {
+                if self.store.delete_damaged(actor).await? {
+                    return Ok(true);
+                }
+                self.store.lookup(actor).await?
+            }
+            found => found?,
+        };
+        let Some(mut stored) = found else { return Ok(false) };
         let (creation, deadline) = (stored.header().creation, clock::now() + DELETE_TIMEOUT);
         let mut backoff = Backoff::new(DELETE_BACKOFF.0, DELETE_BACKOFF.1);
         while clock::now() < deadline {

@@ -30,7 +30,12 @@ pub async fn list(gateway: Gateway, principal: RequestPrincipal, uri: Uri) -> Ha
     };
     let page = gateway.handles.actors.store().list(&scope, after.as_ref(), limit).await?;
     let actors = page.actors.iter().map(|actor| view(&gateway, actor)).collect();
-    state::json_ok(&ActorsView { actors, next: page.next.as_ref().map(request::format_cursor) })
+    let damaged = page.damaged.iter().map(ToString::to_string).collect();
+    state::json_ok(&ActorsView {
+        actors,
+        damaged,
+        next: page.next.as_ref().map(request::format_cursor),
+    })
 }
 
 /// `GET /v1/actors/{user}/{name}`: describes an actor without creating or waking it.

@@ -94,7 +94,7 @@ pub fn run(globals: &GlobalArgs, args: &ActorsArgs) -> CliResult<()> {
             let function = args.function.as_ref().map(|name| name.key(client)).transpose()?;
             let actors = list(client, args.user.as_ref(), function.as_ref())?;
             let table = table(&actors);
-            out::report(globals, &ActorsView { actors, next: None }, table)
+            out::report(globals, &ActorsView { actors, damaged: Vec::new(), next: None }, table)
         }
         ActorsCommand::Rm(args) => {
             let function = &args.function.key(client)?;
@@ -135,11 +135,16 @@ fn list(
     user: Option<&Name>,
     function: Option<&FunctionKey>,
 ) -> CliResult<Vec<ActorView>> {
-    let ActorsView { mut actors, mut next } = client.actors(user, function, None)?;
+    let ActorsView { mut actors, mut damaged, mut next } = client.actors(user, function, None)?;
     while let Some(after) = next {
         let page = client.actors(user, function, Some(&after))?;
         actors.extend(page.actors);
+        damaged.extend(page.damaged);
         next = page.next;
+    }
+    for actor in damaged {
+        let actor = actor.replace(char::is_control, " ");
+        out::note(format_args!("faasm: warning: actor {actor} is damaged, and is not listed"));
     }
     if let Some(function) = function.filter(|_| actors.is_empty()) {
         // Reports a misspelled name.
