@@ -15,7 +15,7 @@ use futures_util::TryStreamExt;
 use crate::error::{BackupError, about, invalid_record};
 use crate::format::record::{BackupActor, BackupRecord, MissingItem};
 use crate::functions::ExportedVersions;
-use crate::shared::{LIST_ATTEMPTS, WritePool, require_actor_support};
+use crate::shared::{OutageRetries, WritePool, outlast_outage, require_actor_support};
 use crate::sink::RecordSink;
 use crate::source::RecordSource;
 
@@ -37,13 +37,8 @@ pub async fn list(
     limit: u32,
 ) -> Result<ActorPage, BackupError> {
     let store = handles.actors.store();
-    let mut page = store.list(&ActorScope::All, after, limit).await;
-    for _ in 1..LIST_ATTEMPTS {
-        if page.is_err() {
-            page = store.list(&ActorScope::All, after, limit).await;
-        }
-    }
-    page.map_err(list_error)
+    let read = || async { store.list(&ActorScope::All, after, limit).await.map_err(list_error) };
+    outlast_outage(handles, read).await
 }
 
 pub async fn export(
@@ -55,65 +50,91 @@ pub async fn export(
     loop {
         let page = list(handles, after.as_ref(), MAX_LISTED).await?;
         for actor in page.actors {
-            export_actor(handles.actors.store(), actor, functions, sink).await?;
+            export_actor(handles, actor, functions, sink).await?;
+        }
+        for id in page.damaged {
+            sink.push_missing(MissingItem::damaged(format!("actor {id}"))).await?;
         }
         let Some(next) = page.next else { return Ok(()) };
         after = Some(next);
     }
 }
 
+/// Why one attempt to copy an actor has failed.
+#[derive(Debug, thiserror::Error)]
+enum CopyError {
+    #[error(transparent)]
+    Read(#[from] ActorStoreError),
+    #[error(transparent)]
+    Write(#[from] BackupError),
+}
+
 async fn export_actor(
-    store: &ActorStore,
-    mut actor: StoredActor,
+    handles: &NodeHandles,
+    actor: StoredActor,
     functions: &ExportedVersions,
     sink: &mut RecordSink,
 ) -> Result<(), BackupError> {
     let id = actor.id().clone();
-    let failed = |error| actor_error(&id, error);
-    let missing = |reason| MissingItem { what: format!("actor {id}"), reason, blob: None };
-    let versions = functions.get(&id.function).map_or(&[][..], Vec::as_slice);
-    for _ in 0..MAX_ATTEMPTS {
-        let export = match store.export(actor).await {
-            Err(error @ ActorStoreError::Key(SecretError::KeyLost(_))) => {
-                return sink.push_missing(missing(error.to_string())).await;
-            }
-            export => export.map_err(failed)?,
+    let what = format!("actor {id}");
+    let mut listed = Some(actor);
+    let mut retries = OutageRetries::default();
+    let mut lost_revisions = 0;
+    while lost_revisions < MAX_ATTEMPTS {
+        let error = match copy(handles.actors.store(), &id, listed.take(), functions, sink).await {
+            Ok(()) => return Ok(()),
+            Err(CopyError::Write(error)) => return Err(error),
+            Err(CopyError::Read(error)) => error,
         };
-        if !export.manifest.can_run(versions) {
-            if export.manifest.predates_next_version(versions) {
-                let reason = "it was upgraded to a version that was uploaded during the backup";
-                sink.push_missing(missing(reason.into())).await?;
+        match error {
+            ActorStoreError::Conflict => lost_revisions += 1,
+            ActorStoreError::Damaged(..) => {
+                return sink.push_missing(MissingItem::damaged(what)).await;
             }
-            // Any other such actor is newer than the backup, or cannot run in this cluster either.
-            return Ok(());
+            ActorStoreError::Key(SecretError::KeyLost(_)) => {
+                let reason = error.to_string();
+                return sink.push_missing(MissingItem { what, reason, blob: None }).await;
+            }
+            error => retries.pause(handles, actor_error(&id, error)).await?,
         }
-        if copy(&id, export, sink).await? {
-            return Ok(());
-        }
-        sink.push(BackupRecord::Discard, &[]).await?;
-        let Some(newer) = store.lookup(&id).await.map_err(failed)? else { return Ok(()) };
-        actor = newer;
     }
     let reason = "it changes faster than it can be read; write the backup to a faster destination";
-    Err(failed(ActorStoreError::Unavailable(reason.into())))
+    Err(actor_error(&id, ActorStoreError::Unavailable(reason.into())))
 }
 
-/// Returns whether the revision stayed available until its end.
+/// Copies the revision `listed`, or else the current one. After a failed read, the backup has none
+/// of it.
 async fn copy(
+    store: &ActorStore,
     id: &ActorId,
-    export: ActorExport,
+    listed: Option<StoredActor>,
+    functions: &ExportedVersions,
     sink: &mut RecordSink,
-) -> Result<bool, BackupError> {
-    let ActorExport { manifest, key, mut records } = export;
+) -> Result<(), CopyError> {
+    let found = if listed.is_some() { listed } else { store.lookup(id).await? };
+    let Some(actor) = found else { return Ok(()) };
+    let ActorExport { manifest, key, mut records } = store.export(actor).await?;
+    let versions = functions.get(&id.function).map_or(&[][..], Vec::as_slice);
+    if !manifest.can_run(versions) {
+        if manifest.predates_next_version(versions) {
+            let what = format!("actor {id}");
+            let reason = "it was upgraded to a version that was uploaded during the backup".into();
+            sink.push_missing(MissingItem { what, reason, blob: None }).await?;
+        }
+        // Any other such actor is newer than the backup, or cannot run in this cluster either.
+        return Ok(());
+    }
     let key = key.as_ref().map_or(&[][..], |key| &key.0);
     let actor = BackupActor { function: id.function.to_string(), key: id.key.clone(), manifest };
     sink.push(BackupRecord::OpenActor(Box::new(actor)), key).await?;
     loop {
         match records.next().await {
             Ok(Some(bytes)) => sink.push(BackupRecord::ActorData, &bytes).await?,
-            Ok(None) => return sink.push(BackupRecord::CloseActor, &[]).await.map(|()| true),
-            Err(ActorStoreError::Conflict) => return Ok(false),
-            Err(error) => return Err(actor_error(id, error)),
+            Ok(None) => return Ok(sink.push(BackupRecord::CloseActor, &[]).await?),
+            Err(error) => {
+                sink.push(BackupRecord::Discard, &[]).await?;
+                return Err(error.into());
+            }
         }
     }
 }

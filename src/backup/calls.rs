@@ -3,6 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use faasm_handles::NodeHandles;
 use faasm_records::transfer::{ImportedAs, StoredSpec, TransferredCall};
+use faasm_types::errno::Errno;
 use faasm_types::id::CallId;
 use faasm_util::plural::counted;
 use faasm_wire::actors::MessageKind;
@@ -13,8 +14,8 @@ use futures_util::future::try_join_all;
 use crate::call_format::{from_backup, to_backup};
 use crate::error::{BackupError, about, invalid_record};
 use crate::format::MAX_PAYLOAD;
-use crate::format::record::BackupRecord;
-use crate::shared::{LIST_ATTEMPTS, WritePool, retain_members};
+use crate::format::record::{BackupRecord, MissingItem};
+use crate::shared::{WritePool, outlast_outage, retain_members};
 use crate::sink::RecordSink;
 use crate::source::RecordSource;
 
@@ -30,13 +31,11 @@ pub async fn list(
 ) -> Result<Vec<CallRow>, BackupError> {
     let (user, name) = (String::new(), String::new());
     let list = ListRows { user, name, phases, schedules, after, limit: MAX_ROWS };
-    let mut page = handles.records.list_rows(list.clone()).await;
-    for _ in 1..LIST_ATTEMPTS {
-        if page.is_err() {
-            page = handles.records.list_rows(list.clone()).await;
-        }
-    }
-    page.map_err(|error| about("the list of calls", error))
+    let read = || async {
+        let page = handles.records.list_rows(list.clone()).await;
+        page.map_err(|error| about("the list of calls", error))
+    };
+    outlast_outage(handles, read).await
 }
 
 /// Schedules come first: one that fires in the meantime is then due again in the restored cluster,
@@ -50,8 +49,8 @@ pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), 
             after = Some((last.requested_us, last.call));
             let (mut group, mut bytes) = (Vec::new(), 0);
             for row in page {
-                group.push(row.call);
                 bytes += row.spec_len + row.outcome_len;
+                group.push(row);
                 if group.len() == CONCURRENT_READS || bytes >= MAX_READ_BYTES {
                     export_group(handles, std::mem::take(&mut group), sink).await?;
                     bytes = 0;
@@ -63,20 +62,40 @@ pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), 
     Ok(())
 }
 
+/// Reads a call, unless it has been deleted. The inner error means that it is damaged.
+async fn read_call(
+    handles: &NodeHandles,
+    row: &CallRow,
+) -> Result<Result<Option<TransferredCall>, MissingItem>, BackupError> {
+    let what = match row.schedule.as_str() {
+        "" => format!("call {}", row.call),
+        name => format!("schedule {}/{name}", row.user),
+    };
+    match handles.records.export_call(row.call).await {
+        Ok(call) => Ok(Ok(call)),
+        Err(error) if error.code == Errno::Io => Ok(Err(MissingItem::damaged(what))),
+        Err(error) => Err(about(what, error)),
+    }
+}
+
 async fn export_group(
     handles: &NodeHandles,
-    calls: Vec<CallId>,
+    rows: Vec<CallRow>,
     sink: &mut RecordSink,
 ) -> Result<(), BackupError> {
-    let reads = calls.into_iter().map(|call| async move {
-        handles
-            .records
-            .export_call(call)
-            .await
-            .map_err(|error| about(format!("call {call}"), error))
-    });
-    for call in try_join_all(reads).await? {
-        let Some(call) = call.filter(|call| !wakes_actor(call)) else { continue };
+    let mut reads = Vec::new();
+    for row in &rows {
+        reads.push(outlast_outage(handles, move || read_call(handles, row)));
+    }
+    for read in try_join_all(reads).await? {
+        let call = match read {
+            Ok(Some(call)) if !wakes_actor(&call) => call,
+            Ok(_) => continue,
+            Err(item) => {
+                sink.push_missing(item).await?;
+                continue;
+            }
+        };
         let (record, payloads) = to_backup(call)?;
         sink.push(BackupRecord::Call(Box::new(record)), &[]).await?;
         for payload in &payloads {
@@ -100,10 +119,16 @@ pub async fn restore(
     source: &mut RecordSource,
 ) -> Result<Vec<String>, BackupError> {
     let mut pool = WritePool::new(handles);
+    let mut missing = Vec::new();
     let (mut retried, mut failed, mut jobs, mut unpinned) = (0, 0, 0, 0);
     while let Some(entry) = source.next_in_section().await? {
-        let BackupRecord::Call(record) = entry.record else {
-            return Err(BackupError::MisplacedRecord);
+        let record = match entry.record {
+            BackupRecord::Call(record) => record,
+            BackupRecord::Missing(item) => {
+                missing.push(item.to_string());
+                continue;
+            }
+            _ => return Err(BackupError::MisplacedRecord),
         };
         let input = read_payload(source, record.input_len).await?;
         let output = read_payload(source, record.output_len).await?;
@@ -139,7 +164,8 @@ pub async fn restore(
         ),
     ];
     let warnings = warnings.into_iter().filter(|(count, ..)| *count > 0);
-    Ok(warnings.map(|(count, what, event)| format!("{} {event}", counted(count, what))).collect())
+    let warnings = warnings.map(|(count, what, event)| format!("{} {event}", counted(count, what)));
+    Ok(warnings.chain(missing).collect())
 }
 
 /// Removes the nodes that this cluster does not have. Returns whether there were any.

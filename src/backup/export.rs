@@ -49,7 +49,7 @@ async fn produce(handles: NodeHandles, mut sink: RecordSink, backup: String) {
         Err(error) => {
             let message = error.detail();
             tracing::warn!(backup, error = message, "backup failed");
-            BackupRecord::Failure { message }
+            BackupRecord::Failure { message, is_outage: error.is_outage() }
         }
     };
     let is_complete = last == BackupRecord::End;
@@ -60,7 +60,8 @@ async fn produce(handles: NodeHandles, mut sink: RecordSink, backup: String) {
 
 async fn write_sections(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), BackupError> {
     // A backup of a partly restored cluster would look complete, and could replace a good one.
-    if let Some(marker) = marker::StoredMarker::load(handles).await?.incomplete() {
+    let stored = shared::outlast_outage(handles, || marker::StoredMarker::load(handles)).await?;
+    if let Some(marker) = stored.incomplete() {
         return Err(BackupError::Restoring(marker.backup.clone()));
     }
     let mut versions = functions::ExportedVersions::new();

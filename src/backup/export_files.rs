@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use faasm_files::change::Inode;
 use faasm_files::{
-    CopyBatch, ExportedEntry, FileCopy, FileKind, FileMetadata, FileTrees, MAX_COPY_CHUNK,
-    PinnedReadError, TreeExport,
+    CopyBatch, ExportedEntry, FileCopy, FileError, FileKind, FileMetadata, FileTrees,
+    MAX_COPY_CHUNK, PinnedReadError, TreeExport,
 };
 use faasm_handles::{ComponentError, NodeHandles};
 use faasm_types::id::Name;
@@ -18,7 +18,7 @@ use futures_util::{FutureExt, StreamExt};
 use crate::error::{BackupError, file_error};
 use crate::format::MAX_PAYLOAD;
 use crate::format::record::{BackupAttributes, BackupName, BackupRecord, MissingItem};
-use crate::shared::tree_owners;
+use crate::shared::{outlast_outage, tree_owners};
 use crate::sink::RecordSink;
 
 /// How long a tree stays pinned after the node that backs it up has failed. It outlasts a failover.
@@ -36,9 +36,19 @@ type PreparedEntry = (ExportedEntry, Option<(FileCopy, Option<BatchResult>)>);
 
 pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), BackupError> {
     for user in tree_owners(handles).await? {
-        let pinned = handles.files.user_tree(&user).pin(PIN_LEASE).await;
-        let tree = TreeExport::new(pinned.map_err(|error| file_error(&user, error))?);
-        export_tree(handles, &user, tree, sink).await?;
+        let pin = || async {
+            match handles.files.user_tree(&user).pin(PIN_LEASE).await {
+                Err(FileError::Damaged) => Ok(None),
+                pinned => pinned.map(Some).map_err(|error| file_error(&user, error)),
+            }
+        };
+        match outlast_outage(handles, pin).await? {
+            Some(pinned) => export_tree(handles, &user, TreeExport::new(pinned), sink).await?,
+            None => {
+                let what = format!("the file tree of {user}");
+                sink.push_missing(MissingItem::damaged(what)).await?;
+            }
+        }
     }
     Ok(())
 }
@@ -120,6 +130,7 @@ fn missing_file(
         PinnedReadError::Lost => {
             return Ok(MissingItem { what, reason: error.to_string(), blob: None });
         }
+        PinnedReadError::File(FileError::Damaged) => return Ok(MissingItem::damaged(what)),
         PinnedReadError::File(_) => "try again",
         PinnedReadError::NotRetained
             if handles.consensus.cluster_version().allows(PROTOCOL_0_4) =>

@@ -10,8 +10,8 @@ use futures_util::{StreamExt, stream};
 
 use crate::error::{BackupError, state_error};
 use crate::format::MAX_PAYLOAD;
-use crate::format::record::BackupRecord;
-use crate::shared::list_values;
+use crate::format::record::{BackupRecord, MissingItem};
+use crate::shared::{OutageRetries, list_values};
 use crate::sink::RecordSink;
 
 /// Values whose first fragment is read ahead, because each needs a request to its primary.
@@ -50,32 +50,38 @@ pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), 
         let mut reads = reads.buffered(CONCURRENT_READS).boxed();
         while let Some(read) = reads.next().await {
             let (value, first) = read.map_err(ComponentError::internal)?;
-            export_value(&value, first, sink).await?;
+            export_value(handles, &value, first, sink).await?;
         }
     }
 }
 
 /// `first` is the start of a version without elements, if that has been read.
 async fn export_value(
+    handles: &NodeHandles,
     value: &GlobalValue,
     mut first: Option<WrittenParts>,
     sink: &mut RecordSink,
 ) -> Result<(), BackupError> {
     let what = format!("value {:?}", value.key().to_string());
-    for _ in 0..MAX_ATTEMPTS {
+    let mut retries = OutageRetries::default();
+    let mut lost_versions = 0;
+    while lost_versions < MAX_ATTEMPTS {
         let mut copy = ValueCopy { value, sink: &mut *sink, is_open: false };
-        let result = copy.run(first.take()).await;
-        let is_open = copy.is_open;
-        match result {
-            Ok(()) | Err(CopyError::Read(StateError::Rejected(OpRejection::Missing))) => {
-                return Ok(());
-            }
-            Err(CopyError::Read(StateError::Rejected(OpRejection::Retry))) if is_open => {
-                sink.push(BackupRecord::Discard, &[]).await?;
-            }
-            Err(CopyError::Read(StateError::Rejected(OpRejection::Retry))) => {}
-            Err(CopyError::Read(error)) => return Err(state_error(what, &error)),
+        let error = match copy.run(first.take()).await {
+            Ok(()) => return Ok(()),
             Err(CopyError::Write(error)) => return Err(error),
+            Err(CopyError::Read(error)) => error,
+        };
+        if copy.is_open {
+            sink.push(BackupRecord::Discard, &[]).await?;
+        }
+        match error {
+            StateError::Rejected(OpRejection::Missing) => return Ok(()),
+            StateError::Rejected(OpRejection::Retry) => lost_versions += 1,
+            StateError::Rejected(OpRejection::Damaged(_)) => {
+                return sink.push_missing(MissingItem::damaged(what)).await;
+            }
+            error => retries.pause(handles, state_error(&what, &error)).await?,
         }
     }
     let reason = "it is overwritten faster than it can be read; pause its writers, or write the \

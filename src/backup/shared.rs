@@ -17,8 +17,8 @@ use crate::error::{BackupError, invalid_record, state_error};
 
 /// The timeout of one step. It outlasts an election and a failover.
 pub const STEP_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often a listing is tried, because it fails during a failover.
-pub const LIST_ATTEMPTS: usize = 5;
+/// The pause before a read is repeated.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Concurrent writes share their fsyncs.
 const MAX_WRITES: usize = 64;
 const MAX_WRITE_BYTES: usize = 8 << 20;
@@ -26,6 +26,47 @@ const MAX_WRITE_BYTES: usize = 8 << 20;
 /// Waits until the local replica has every committed change of users and functions.
 pub async fn catch_up(handles: &NodeHandles) -> Result<u64, BackupError> {
     Ok(handles.consensus.read_barrier(Instant::now() + STEP_TIMEOUT).await?)
+}
+
+/// Decides whether a read that has failed is repeated. Failovers can follow each other, so that one
+/// request times out although the cluster never loses its quorum.
+#[derive(Default)]
+pub struct OutageRetries {
+    first_failure: Option<Instant>,
+}
+
+impl OutageRetries {
+    /// Pauses before the next attempt, or returns the error if there should be none. A node without
+    /// a session gives up sooner, so that the client can turn to another.
+    pub async fn pause(
+        &mut self,
+        handles: &NodeHandles,
+        error: BackupError,
+    ) -> Result<(), BackupError> {
+        let failing_for = self.first_failure.get_or_insert_with(Instant::now).elapsed();
+        let timeout =
+            if handles.consensus.session_is_live() { STEP_TIMEOUT } else { STEP_TIMEOUT / 3 };
+        if !error.is_outage() || failing_for >= timeout {
+            return Err(error);
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+        Ok(())
+    }
+}
+
+/// Repeats a read for as long as [`OutageRetries`] allows.
+pub async fn outlast_outage<T, F: Future<Output = Result<T, BackupError>>>(
+    handles: &NodeHandles,
+    read: impl Fn() -> F,
+) -> Result<T, BackupError> {
+    let mut retries = OutageRetries::default();
+    loop {
+        let error = match read().await {
+            Ok(found) => return Ok(found),
+            Err(error) => error,
+        };
+        retries.pause(handles, error).await?;
+    }
 }
 
 /// Commits a command, which must be accepted.
@@ -50,13 +91,11 @@ pub async fn list_values(
 ) -> Result<Vec<ListedValue>, BackupError> {
     let overview = NodeOverview::new(handles.state.clone(), handles.consensus.clone());
     let list = ListValues { user: String::new(), prefix: prefix.into(), after, limit: MAX_LISTED };
-    let mut page = overview.list(list.clone(), Instant::now() + STEP_TIMEOUT).await;
-    for _ in 1..LIST_ATTEMPTS {
-        if page.is_err() {
-            page = overview.list(list.clone(), Instant::now() + STEP_TIMEOUT).await;
-        }
-    }
-    page.map_err(|error| state_error("the list of values", &error))
+    let read = || async {
+        let page = overview.list(list.clone(), Instant::now() + STEP_TIMEOUT).await;
+        page.map_err(|error| state_error("the list of values", &error))
+    };
+    outlast_outage(handles, read).await
 }
 
 /// The names that have a file tree, whether or not they are registered users.

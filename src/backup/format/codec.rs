@@ -44,6 +44,8 @@ pub enum BackupFormatError {
     UnknownRecord { offset: u64, reason: String },
     #[error("the cluster could not complete the backup: {0}")]
     Failed(String),
+    #[error("the cluster could not complete the backup: {0}")]
+    Outage(String),
     #[error("a record of {0} bytes exceeds the limit of the backup format")]
     RecordTooLarge(usize),
 }
@@ -234,7 +236,12 @@ impl BackupDecoder {
     fn advance(&mut self, record: &BackupRecord) -> Result<(), BackupFormatError> {
         use {BackupRecord as R, DecoderPhase as P};
         self.phase = match (self.phase, record) {
-            (_, R::Failure { message }) => return Err(BackupFormatError::Failed(message.clone())),
+            (_, R::Failure { message, is_outage: true }) => {
+                return Err(BackupFormatError::Outage(message.clone()));
+            }
+            (_, R::Failure { message, .. }) => {
+                return Err(BackupFormatError::Failed(message.clone()));
+            }
             (P::Header, R::Header(header)) => {
                 let key = self.key.take().filter(|key| key.id() == header.key_id);
                 self.cipher = key.map(|key| key.cipher(&header.id));

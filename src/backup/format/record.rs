@@ -46,6 +46,9 @@ pub enum BackupRecord {
     /// The node could not complete the backup. Nothing follows.
     Failure {
         message: String,
+        /// Whether the cause is an outage, so that another attempt may succeed.
+        #[serde(default)]
+        is_outage: bool,
     },
 
     /// Something that the cluster has lost, and that the backup therefore lacks.
@@ -182,6 +185,14 @@ pub struct MissingItem {
     /// The blob that is lost, if that is the reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blob: Option<BlobHash>,
+}
+
+impl MissingItem {
+    /// An item that fails its checksums on every running replica.
+    pub fn damaged(what: String) -> Self {
+        let reason = "it is damaged, and no running node has an intact copy".to_owned();
+        Self { what, reason, blob: None }
+    }
 }
 
 impl std::fmt::Display for MissingItem {

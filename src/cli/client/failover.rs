@@ -67,6 +67,15 @@ impl ClusterClient {
         self.probe(self.current_address()) != NodeHealth::Unreachable
     }
 
+    pub fn any_node_responds(&self) -> bool {
+        self.bases.iter().any(|base| self.probe(base) != NodeHealth::Unreachable)
+    }
+
+    /// Whether a node accepts calls, which requires contact with a majority.
+    pub fn any_node_is_ready(&self) -> bool {
+        self.bases.iter().any(|base| self.probe(base) == NodeHealth::Ready)
+    }
+
     /// Returns a client that prefers all other nodes to the one that got the last request.
     pub fn with_current_address_last(&self) -> Self {
         let mut bases = self.bases.clone();

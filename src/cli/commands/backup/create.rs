@@ -21,8 +21,8 @@ durable calls. The cluster keeps running, and each value, actor and user's file 
 FILE is replaced only by a complete, verified backup. If the node that serves the backup fails, the
 backup starts again on another of the cluster's addresses. Requires the admin role.
 
-If some data is on no reachable node, the command writes the rest, names what is missing, and exits
-with 119. If FILE exists, it is kept, and such a backup is named FILE.incomplete-ID.
+If some data is damaged or on no reachable node, the command writes the rest, names what is missing,
+and exits with 119. If FILE exists, it is kept, and such a backup is named FILE.incomplete-ID.
 
 Secrets are encrypted with the backup key, which the first backup creates. Keep a copy of it.
 
@@ -58,6 +58,9 @@ pub fn run(globals: &GlobalArgs, args: &BackupArgs) -> CliResult<()> {
     let location =
         if is_stdout { BackupLocation::Pipe } else { BackupLocation::parse(&args.file)? };
     let mut client = ClusterClient::find(globals)?;
+    if client.address_count() == 1 {
+        client = client.with_all_nodes();
+    }
     let part_size = |client: &ClusterClient| {
         args.part_size.unwrap_or_else(|| s3_parts::size_for_cluster(client))
     };

@@ -6,6 +6,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use faasm_backup::format::{BackupFormatError, BackupKey};
+use faasm_types::errno::Errno;
 
 use super::output::{BackupOutput, BackupSink};
 use super::verify::{BackupProgress, BackupVerifier, VerifiedBackup};
@@ -19,24 +20,41 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(360);
 const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 /// A node is given up after this many probes in a row have failed, which outlasts a short pause.
 const MAX_FAILED_PROBES: u32 = 3;
-/// A node may be back when another fails, as in a rolling restart.
-const ATTEMPTS_PER_ADDRESS: usize = 2;
+/// After one attempt for each address, more are made until there have been this many, or until this
+/// long after the first failure. Several nodes can fail in turn, as in a rolling restart.
+const MAX_ATTEMPTS: usize = 10;
+const RETRY_PERIOD: Duration = Duration::from_secs(180);
+/// How long a quorum is awaited after a failure. It outlasts an election and a restart.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 const CHUNK_BYTES: usize = 256 << 10;
 /// Chunks that are received while the destination is busy.
 const QUEUED_CHUNKS: usize = 64;
 
-/// Why an attempt failed after it had begun.
+/// Why an attempt failed.
 enum AttemptError {
     /// The node was lost, or its stream was damaged.
     Interrupted(String),
-    /// The node reported a failure. It may be the only one that is cut off or stopping.
+    /// No node began the backup, or its node could not reach the data.
+    Outage(CliError),
+    /// The node reported another failure, which may be limited to that node.
     Reported(BackupFormatError),
-    Destination(CliError),
+    /// The request was rejected, or the destination has failed.
+    Final(CliError),
 }
 
 impl AttemptError {
     fn interrupted(reason: impl Display) -> Self {
         Self::Interrupted(reason.to_string())
+    }
+
+    fn of_request(error: CliError) -> Self {
+        let transient = [Errno::Unavailable, Errno::TimedOut, Errno::Full, Errno::NoMem];
+        let is_outage = match &error.response {
+            Some(response) => transient.iter().any(|code| response.code == code.name()),
+            None => matches!(error.exit, ExitCodes::Unreachable | ExitCodes::TimedOut),
+        };
+        if is_outage { Self::Outage(error) } else { Self::Final(error) }
     }
 }
 
@@ -44,6 +62,7 @@ impl From<BackupFormatError> for AttemptError {
     fn from(error: BackupFormatError) -> Self {
         match error {
             BackupFormatError::Failed(_) => Self::Reported(error),
+            BackupFormatError::Outage(_) => Self::Outage(CliError::new(ExitCodes::Rejected, error)),
             _ => Self::interrupted(error),
         }
     }
@@ -58,25 +77,34 @@ pub fn download(
     let addresses = client.address_count();
     let mut output = BackupOutput::new(sink, addresses > 1);
     let mut attempts = 0;
+    let mut first_failure = None;
     loop {
         attempts += 1;
-        let chunks = read_in_background(client.backup(key)?.into_body().into_reader());
-        let (error, max_attempts) = match receive(client, &chunks, key, &mut output) {
+        let (error, is_transient) = match attempt(client, key, &mut output) {
             Ok(backup) => return output.flush().map(|()| backup),
-            Err(AttemptError::Destination(error)) => return Err(error),
+            Err(AttemptError::Final(error)) => return Err(error),
+            // A cluster that has never responded is stopped, rather than failing over.
+            Err(AttemptError::Outage(error))
+                if attempts == 1
+                    && error.exit == ExitCodes::Unreachable
+                    && !client.any_node_responds() =>
+            {
+                return Err(error);
+            }
+            Err(AttemptError::Outage(error)) => (error, true),
             Err(AttemptError::Reported(error)) => {
-                (CliError::new(ExitCodes::Rejected, error), addresses)
+                (CliError::new(ExitCodes::Rejected, error), false)
             }
             Err(AttemptError::Interrupted(reason)) => {
                 let node = client.current_address();
                 let message = format!("the backup from {node} was interrupted: {reason}");
-                (CliError::new(ExitCodes::Unreachable, message), addresses * ATTEMPTS_PER_ADDRESS)
+                (CliError::new(ExitCodes::Unreachable, message), true)
             }
         };
-        if addresses == 1 || attempts >= max_attempts {
-            let is_interrupted = error.exit == ExitCodes::Unreachable;
-            let remedy = if is_interrupted { "; try again" } else { "" };
-            return Err(CliError::new(error.exit, format!("{error}{remedy}")));
+        let failing_for = first_failure.get_or_insert_with(Instant::now).elapsed();
+        let is_patient = is_transient && attempts < MAX_ATTEMPTS && failing_for < RETRY_PERIOD;
+        if addresses == 1 || (attempts >= addresses && !is_patient) {
+            return Err(if is_transient { error.with_note("try again") } else { error });
         }
         if !output.can_restart() {
             return Err(error.with_note(
@@ -84,11 +112,34 @@ pub fn download(
                  written to a pipe or a device; discard that part, and try again",
             ));
         }
+        if !await_quorum(client) {
+            return Err(error.with_note("no node has a quorum; see `faasm nodes`"));
+        }
         out::note(format_args!("faasm: warning: {error}; starting again on another node"));
-        drop(chunks);
         output.restart()?;
         *client = client.with_current_address_last();
     }
+}
+
+/// Returns whether a node is in contact with a majority, or soon is.
+fn await_quorum(client: &ClusterClient) -> bool {
+    let deadline = Instant::now() + QUORUM_TIMEOUT;
+    while Instant::now() < deadline {
+        std::thread::sleep(RETRY_DELAY);
+        if client.any_node_is_ready() {
+            return true;
+        }
+    }
+    false
+}
+
+fn attempt(
+    client: &ClusterClient,
+    key: &BackupKey,
+    output: &mut BackupOutput<'_>,
+) -> Result<VerifiedBackup, AttemptError> {
+    let response = client.backup(key).map_err(AttemptError::of_request)?;
+    receive(client, &read_in_background(response.into_body().into_reader()), key, output)
 }
 
 fn receive(
@@ -101,7 +152,7 @@ fn receive(
     let can_fail_over = client.address_count() > 1;
     while let Some(chunk) = next_chunk(client, chunks, can_fail_over && output.can_restart())? {
         verifier.push(&chunk)?;
-        output.write(&chunk).map_err(AttemptError::Destination)?;
+        output.write(&chunk).map_err(AttemptError::Final)?;
     }
     Ok(verifier.finish()?)
 }
