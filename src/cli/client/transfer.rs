@@ -5,17 +5,50 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 
 use faasm_terminal::progress::Progress;
+use faasm_types::errno::Errno;
 
 use super::IncomingReply;
 use crate::exit::{CliError, CliResult, ExitCodes};
 use crate::local::replace::{TempSiblingFile, replaceable_target};
 use crate::out;
 
+/// A range of this size is read before its response begins, so the node can report its failure.
+const PROBE_BYTES: u64 = 512 << 10;
+/// Covers what a node may have sent, but not delivered, before it closed the connection.
+const MAX_PROBES: u64 = 16;
+
+/// Like [`save`], but explains an interruption by damage. A node cannot report an error once the
+/// body has begun, so `read_range` requests the ranges that follow what has arrived, as an offset
+/// into the body and a length.
+pub fn save_or_explain(
+    response: IncomingReply,
+    to: Option<&Path>,
+    read_range: impl Fn(u64, u64) -> CliResult<IncomingReply>,
+) -> CliResult<()> {
+    let length = response.body().content_length().unwrap_or(0);
+    let mut body = response.into_body().into_reader().take(u64::MAX);
+    let interruption = match save_body(&mut body, length, to) {
+        Err(error) if error.exit == ExitCodes::Unreachable => error,
+        result => return result,
+    };
+    let received = u64::MAX - body.limit();
+    let offsets = (0..MAX_PROBES).map(|index| received + index * PROBE_BYTES);
+    let failure = offsets
+        .take_while(|offset| *offset < length)
+        .find_map(|offset| read_range(offset, PROBE_BYTES.min(length - offset)).err());
+    let is_damage =
+        |error: &CliError| error.response.as_ref().is_some_and(|it| it.code == Errno::Io.name());
+    Err(failure.filter(is_damage).unwrap_or(interruption))
+}
+
 /// Writes a response body to a file, or to stdout. An existing file is replaced only once the whole
 /// body has arrived.
 pub fn save(response: IncomingReply, to: Option<&Path>) -> CliResult<()> {
     let length = response.body().content_length().unwrap_or(0);
-    let mut body = response.into_body().into_reader();
+    save_body(response.into_body().into_reader(), length, to)
+}
+
+fn save_body(mut body: impl Read, length: u64, to: Option<&Path>) -> CliResult<()> {
     let Some(path) = to.filter(|path| path.as_os_str() != "-") else {
         return match copy(&mut body, &mut out::FilteredStdout)? {
             // A broken pipe means that the reader has seen enough.

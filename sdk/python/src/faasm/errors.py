@@ -155,7 +155,7 @@ class UnavailableError(FaasmError):
 
 
 class StorageError(FaasmError):
-    """A disk failed."""
+    """A disk failed, or stored data is damaged."""
 
     code, errno = "FAASM_EIO", -20
 

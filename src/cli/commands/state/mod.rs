@@ -11,7 +11,7 @@ use faasm_config::units::parse_size;
 use faasm_types::id::Name;
 use faasm_wire::state::shards::{MAX_KEY, StateKey};
 
-use crate::client::transfer::save;
+use crate::client::transfer::save_or_explain;
 use crate::client::{BodySource, ClusterClient, VersionConditions};
 use crate::exit::{CliError, CliResult};
 use crate::out::table::size;
@@ -160,8 +160,10 @@ pub fn run(globals: &GlobalArgs, args: StateArgs) -> CliResult<()> {
     match args.command {
         StateCliCommand::Ls { of, after, limit } => list(globals, &of, after, limit),
         StateCliCommand::Get { value, output, offset, len, conditions } => {
-            let reply = client()?.get_value(&value.0, offset, len, conditions.versions())?;
-            save(reply, output.as_deref())
+            let client = client()?;
+            let get = |offset, len| client.get_value(&value.0, offset, len, conditions.versions());
+            let read_range = |from, len| get(Some(offset.unwrap_or(0) + from), Some(len));
+            save_or_explain(get(offset, len)?, output.as_deref(), read_range)
         }
         StateCliCommand::Put { value, file, offset, conditions } => {
             let source = BodySource::from_path(&file);

@@ -5,10 +5,20 @@ from __future__ import annotations
 import random
 import time
 from collections.abc import Callable, Iterator
+from http.client import IncompleteRead
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
-from ..errors import AlreadyExistsError, InvalidArgumentError, NotSupportedError, StaleValueError, TimedOutError
+from ..errors import (
+    AlreadyExistsError,
+    FaasmError,
+    InvalidArgumentError,
+    NodeLostError,
+    NotSupportedError,
+    StaleValueError,
+    StorageError,
+    TimedOutError,
+)
 from .blocking import BlockingClient, Request
 from .response import Response
 
@@ -22,6 +32,10 @@ UPDATE_PATIENCE = 120.0
 MAX_UPDATE_BACKOFF = 0.2
 # Precondition failed, and locked by a function.
 CONFLICT = (412, 423)
+# A range of this size is read before its response begins. Together, the probes cover what a node may have sent, but
+# not delivered, before it closed the connection.
+PROBE_BYTES = 512 << 10
+MAX_PROBES = 16
 
 
 class HttpState:
@@ -35,7 +49,12 @@ class HttpState:
         if length == 0:
             self.state_size(key)
             return b""
-        return _read_range(self._client, self._path(key), offset, length).body
+        try:
+            return _read_range(self._client, self._path(key), offset, length).body
+        except NodeLostError as error:
+            if isinstance(error.__context__, IncompleteRead):
+                _raise_if_damaged(self._client, self._path(key), offset + len(error.__context__.partial))
+            raise
 
     def state_set(self, key: str, data: Bytes) -> None:
         self._client.request(_change("PUT", self._path(key), data))
@@ -173,6 +192,18 @@ def _read_range(client: BlockingClient, path: str, offset: int, length: int | No
     headers = {"range": f"bytes={offset}-{last}"} if offset or length else {}
     response = client.request(Request("GET", path, headers=headers, accept=(416,)))
     return response._replace(body=b"") if response.status == 416 else response
+
+
+def _raise_if_damaged(client: BlockingClient, path: str, start: int) -> None:
+    """Requests the ranges after an interruption, because a node cannot report an error once a body has begun."""
+    try:
+        for index in range(MAX_PROBES):
+            if not _read_range(client, path, start + index * PROBE_BYTES, PROBE_BYTES).body:
+                return
+    except StorageError as error:
+        raise error from None
+    except FaasmError:
+        return
 
 
 def _size(response: Response) -> int:
