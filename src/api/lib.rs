@@ -8,6 +8,7 @@ pub mod call_details;
 pub mod calls;
 pub mod certs;
 pub mod checkpoints;
+pub mod damage;
 pub mod errors;
 pub mod files;
 pub mod function_config;

@@ -13,7 +13,7 @@ use faasm_terminal::out::StdoutError;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum ExitCodes {
-    /// A backup was written, but lacks data that is on no reachable node.
+    /// Some data is damaged or on no reachable node, as a backup or a verification has found.
     Incomplete = 119,
     /// The command line is invalid.
     Usage = 120,
@@ -34,7 +34,8 @@ pub const HELP: &str = "\
 Exit codes:
   0        success; for `invoke`, the function returned 0
   1..255   for `invoke`, the function's result
-  119      for `backup`, the backup was written, but lacks data that is on no reachable node
+  119      for `backup`, the backup was written, but lacks data that is on no reachable node;
+           for `shards verify`, some data is damaged and could not be repaired
   120      invalid command line
   121      no node of the cluster responds, or not all nodes are ready
   122      the cluster rejected the request; nothing was changed, unless the error says otherwise or

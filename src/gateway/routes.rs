@@ -14,7 +14,7 @@ use crate::admission::access::{RouteAccess, UserDirectory};
 use crate::admission::guard::guard;
 use crate::calls::{invoke, schedules};
 use crate::cluster::{
-    backup, certs, gc, join, links, monitor, nodes, removal, restore_notice, upgrade,
+    backup, certs, damage, gc, join, links, monitor, nodes, removal, restore_notice, upgrade,
 };
 use crate::error::ApiError;
 use crate::functions::{secrets, versions};
@@ -149,6 +149,8 @@ fn cluster_routes() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("GET", "/v1/upgrade", Admin, upgrade::status),
         row("POST", "/v1/upgrade/finalize", Admin, upgrade::finalize),
         row("POST", "/v1/gc", Admin, gc::collect),
+        row("POST", "/v1/shards/verify", Admin, damage::verify),
+        row("GET", "/v1/shards/damage", Admin, damage::list),
         row("GET", "/v1/audit", Admin, audit::query::list),
         row("GET", "/v1/certs", Admin, certs::list),
         row("GET", "/v1/certs/ca", Open, certs::ca_certificates),

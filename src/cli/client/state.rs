@@ -1,6 +1,9 @@
 //! Routes for values, locks and shards.
 
+use std::time::Duration;
+
 use faasm_api::calls::DeletedView;
+use faasm_api::damage::DamageView;
 use faasm_api::query::encode;
 use faasm_api::values::{InfoView, LocksView, ShardsView, ValueView, ValuesView};
 use faasm_types::id::Name;
@@ -74,6 +77,15 @@ impl ClusterClient {
 
     pub fn shards(&self) -> CliResult<ShardsView> {
         self.json(request("GET", "/v1/shards"))
+    }
+
+    /// Starts a verification, whose progress and result are the lines of the body.
+    pub fn verify_shards(&self) -> CliResult<IncomingReply> {
+        self.transfer(request("POST", "/v1/shards/verify").idempotent(), BodySource::Empty)
+    }
+
+    pub fn damage(&self, timeout: Duration) -> CliResult<DamageView> {
+        self.json(request("GET", "/v1/shards/damage").timeout(timeout))
     }
 }
 

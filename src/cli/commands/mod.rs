@@ -104,7 +104,7 @@ pub enum Command {
     Files(files::FilesArgs),
     /// List global locks with their holders and waiters.
     Locks(state::tables::LocksArgs),
-    /// List state shards with their owners and replicas.
+    /// List state shards with their owners and replicas, or verify them.
     Shards(state::tables::ShardsArgs),
     /// Write a backup of the running cluster to a file or to S3.
     Backup(backup::BackupArgs),

@@ -2,6 +2,7 @@
 
 pub mod backup;
 pub mod certs;
+pub mod damage;
 pub mod gc;
 pub mod join;
 pub mod links;

@@ -3,6 +3,7 @@
 use faasm_api::backup::{BackupStoredView, KEY_HEADER, RestoreStatusView, RestoredView};
 use faasm_api::calls::{DeletedView, NodesView, ReadyView};
 use faasm_api::certs::{CaProofView, CertsView, RotatedView};
+use faasm_api::damage::DamageView;
 use faasm_api::gc::CollectionView;
 use faasm_api::links::LinkView;
 use faasm_api::monitor::ClusterUsageView;
@@ -138,6 +139,15 @@ fn monitoring(api: &mut OperationSet) {
     .returns::<RedundancyView>();
     api.add("POST /v1/gc", "collectGarbage", "Collect garbage on all nodes now")
         .returns::<CollectionView>();
+    api.add(
+        "POST /v1/shards/verify",
+        "verifyShards",
+        "Verify and repair all replicas of the state",
+    )
+    .response(200, "Lines of JSON with the progress. The last has `done`, and is the result.")
+    .raw("application/x-ndjson");
+    api.add("GET /v1/shards/damage", "listDamage", "List damage that could not be repaired")
+        .returns::<DamageView>();
     api.add("GET /healthz", "getHealth", "Check that the node is running").returns::<ReadyView>();
     api.add("GET /readyz", "getReadiness", "Check whether the node is ready")
         .returns::<ReadyView>()

@@ -1,6 +1,7 @@
 //! `faasm state`, `faasm locks`, `faasm shards`.
 
 pub mod tables;
+mod verify;
 
 use std::path::PathBuf;
 use std::str::FromStr;

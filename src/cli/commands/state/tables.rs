@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use clap::Args;
+use clap::{Args, Subcommand};
 use faasm_api::values::{HolderView, InfoView, LockView, ShardView, ValuesView};
 use faasm_util::plural::counted;
 
@@ -27,11 +27,30 @@ pub struct LocksArgs {
 #[command(after_help = "\
 Examples:
   faasm shards
-  faasm shards --all")]
+  faasm shards --all
+  faasm shards verify")]
 pub struct ShardsArgs {
+    #[command(subcommand)]
+    command: Option<ShardsCommand>,
     /// List every shard instead of the totals per node.
     #[arg(long)]
     all: bool,
+}
+
+#[derive(Debug, Subcommand)]
+enum ShardsCommand {
+    /// Verify all replicas of the state now, and repair what is damaged.
+    #[command(after_help = "\
+Reads all values, files, actors and durable calls on every replica, repairs damaged parts from the
+other replicas, and compares the replicas. The cluster keeps running. Requires the admin role.
+
+Exits with 0 only if everything is intact or repaired, with 119 if something remains damaged, and
+with 121 if some replicas could not be verified.
+
+Examples:
+  faasm shards verify
+  faasm shards verify --json")]
+    Verify,
 }
 
 pub fn locks(globals: &GlobalArgs, args: &LocksArgs) -> CliResult<()> {
@@ -40,6 +59,9 @@ pub fn locks(globals: &GlobalArgs, args: &LocksArgs) -> CliResult<()> {
 }
 
 pub fn shards(globals: &GlobalArgs, args: &ShardsArgs) -> CliResult<()> {
+    if let Some(ShardsCommand::Verify) = args.command {
+        return super::verify::run(globals);
+    }
     let shards = ClusterClient::find(globals)?.shards()?;
     let text = match args.all {
         true => shard_table(&shards.shards).to_string(),

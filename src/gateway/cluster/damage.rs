@@ -1,0 +1,147 @@
+//! Damage in the state: `/v1/shards/verify` and `/v1/shards/damage`.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use axum::body::Body;
+use axum::response::IntoResponse;
+use faasm_api::damage::{DamageView, DamagedItemView, VerificationView, VerifyProblemView};
+use faasm_state::State;
+use faasm_state::repair::ShardVerification;
+use faasm_wire::state::shards::{SHARDS, ShardId};
+use futures_util::stream;
+use http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use tokio::runtime::Handle;
+use tokio::task::JoinSet;
+
+use crate::input::extract::EmptyQuery;
+use crate::state::{self, Gateway, HandlerResult};
+
+/// Verification competes with clients for the disks.
+const CONCURRENT_SHARDS: usize = 4;
+/// How often the progress is sent, which also shows the client that the node is alive.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+/// Bounds the size of the result. A problem names the shards whose items are omitted.
+const MAX_LISTED_ITEMS: usize = 10_000;
+/// Timeout for other nodes to report their damage.
+const DAMAGE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// `GET /v1/shards/damage`: lists the damage that running nodes have failed to repair.
+pub async fn list(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
+    let items = gateway.handles.state.damaged_items(Instant::now() + DAMAGE_TIMEOUT).await;
+    let mut view = DamageView::default();
+    for (item, nodes) in &items {
+        view.damaged.push(DamagedItemView::new(item, nodes));
+    }
+    view.damaged.dedup();
+    state::json_ok(&view)
+}
+
+/// `POST /v1/shards/verify`: verifies and repairs all replicas. Streams the progress and then the
+/// result, each as a line of JSON. Closing the connection stops the verification.
+pub async fn verify(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
+    let verification = Verification {
+        state: gateway.handles.state.clone(),
+        runtime: gateway.handles.net.runtime().clone(),
+        running: JoinSet::new(),
+        next_shard: 0,
+        bytes: Arc::default(),
+        view: VerificationView::default(),
+    };
+    let lines = stream::unfold(Some(verification), |verification| async move {
+        let mut verification = verification?;
+        let view = verification.advance().await;
+        let mut line = serde_json::to_vec(&view).expect("the view is representable as JSON");
+        line.push(b'\n');
+        Some((Ok::<_, Infallible>(line), (!view.done).then_some(verification)))
+    });
+    let headers = [(CONTENT_TYPE, "application/x-ndjson"), (CACHE_CONTROL, "no-store")];
+    Ok((headers, Body::from_stream(lines)).into_response())
+}
+
+/// A verification of all shards. Dropping it aborts its tasks.
+struct Verification {
+    state: State,
+    runtime: Handle,
+    running: JoinSet<(ShardId, ShardVerification)>,
+    next_shard: u16,
+    /// Includes the shards that are in progress.
+    bytes: Arc<AtomicU64>,
+    view: VerificationView,
+}
+
+impl Verification {
+    /// Returns the result, or the progress after [`PROGRESS_INTERVAL`].
+    async fn advance(&mut self) -> VerificationView {
+        let deadline = tokio::time::Instant::now() + PROGRESS_INTERVAL;
+        loop {
+            while self.running.len() < CONCURRENT_SHARDS && self.next_shard < SHARDS {
+                self.start_next_shard();
+            }
+            let joined = tokio::time::timeout_at(deadline, self.running.join_next()).await;
+            self.view.bytes = self.bytes.load(Ordering::Relaxed);
+            match joined {
+                Ok(Some(Ok((shard, result)))) => self.add(shard, &result),
+                Ok(Some(Err(error))) => self.add_problem(format!("internal error: {error}"), None),
+                Ok(None) => {
+                    let view = std::mem::take(&mut self.view);
+                    let intact = view.damaged.is_empty() && view.problems.is_empty();
+                    return VerificationView { done: true, intact, ..view };
+                }
+                Err(_) => {
+                    return VerificationView {
+                        damaged: Vec::new(),
+                        problems: Vec::new(),
+                        ..self.view
+                    };
+                }
+            }
+        }
+    }
+
+    fn start_next_shard(&mut self) {
+        let shard = ShardId(self.next_shard);
+        self.next_shard += 1;
+        let state = self.state.clone();
+        let bytes = self.bytes.clone();
+        let verify = async move {
+            let on_progress = |count: u64| _ = bytes.fetch_add(count, Ordering::Relaxed);
+            (shard, state.verify_shard(shard, &on_progress).await)
+        };
+        self.running.spawn_on(verify, &self.runtime);
+    }
+
+    fn add(&mut self, shard: ShardId, result: &ShardVerification) {
+        self.view.shards += 1;
+        self.view.replicas += result.replicas as u64;
+        self.view.repaired += result.repaired;
+        for problem in &result.problems {
+            self.add_problem(problem.to_string(), Some(shard));
+        }
+        for (item, nodes) in &result.damaged {
+            if self.view.damaged.len() == MAX_LISTED_ITEMS {
+                let reason = "more items are damaged than can be listed".to_owned();
+                return self.add_problem(reason, Some(shard));
+            }
+            // The files of a user, and a job, consist of many values.
+            let item = DamagedItemView::new(item, nodes);
+            if !self.view.damaged.contains(&item) {
+                self.view.damaged.push(item);
+            }
+        }
+    }
+
+    fn add_problem(&mut self, reason: String, shard: Option<ShardId>) {
+        let problems = &mut self.view.problems;
+        let index = problems.iter().position(|known| known.reason == reason).unwrap_or_else(|| {
+            problems.push(VerifyProblemView { reason, shards: Vec::new() });
+            problems.len() - 1
+        });
+        let shards = &mut problems[index].shards;
+        shards.extend(shard.map(|shard| shard.0));
+        shards.sort_unstable();
+        shards.dedup();
+    }
+}
