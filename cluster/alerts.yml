@@ -99,6 +99,14 @@ groups:
           summary: "{{ $labels.job }} needs {{ $labels.store }} that no node has."
           runbook: docs/operations/runbooks.md#faasmdatalost
 
+      - alert: FaasmDataDamaged
+        expr: faasm_state_damaged_items > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Data on {{ $labels.instance }} is damaged, and could not be repaired."
+          runbook: docs/operations/runbooks.md#faasmdatadamaged
+
       - alert: FaasmReplicaFailed
         expr: faasm_state_copies_failed > 0
         for: 2m

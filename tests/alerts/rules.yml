@@ -149,6 +149,8 @@ tests:
     input_series:
       - series: faasm_state_copies_failed{job="a", instance="1"}
         values: 0x5 2x10
+      - series: faasm_state_damaged_items{job="a", instance="1"}
+        values: 0x5 1x10
       - series: faasm_blob_corrupt_files_total{job="a", instance="1"}
         values: 0x5 1x10
     promql_expr_test:
@@ -158,6 +160,7 @@ tests:
       - eval_time: 10m
         expr: sum without (alertstate) (ALERTS{alertstate="firing"})
         exp_samples:
+          - {value: 1, labels: '{alertname="FaasmDataDamaged", severity="critical", instance="1", job="a"}'}
           - {value: 1, labels: '{alertname="FaasmReplicaFailed", severity="critical", instance="1", job="a"}'}
           - {value: 1, labels: '{alertname="FaasmBlobCorrupt", severity="warning", instance="1", job="a"}'}
 

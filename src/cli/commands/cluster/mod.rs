@@ -10,6 +10,7 @@
 //! | [`up`], [`down`], [`status`] | the commands |
 
 pub mod create;
+mod damage;
 mod down;
 mod inherited_limits;
 mod next_steps;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use faasm_api::calls::ReadyView;
+use faasm_api::damage::DamagedItemView;
 use faasm_api::redundancy::UnhealthyReplicasView;
 use faasm_config::{ClusterConfig, NodeAddress};
 use faasm_terminal::hint;
@@ -11,6 +12,7 @@ use faasm_types::id::NodeId;
 use faasm_util::plural::{counted, counted_as};
 use serde::Serialize;
 
+use super::damage;
 use crate::client::ClusterClient;
 use crate::commands::shard_list::format_shards;
 use crate::connection::credentials::ClientCredentials;
@@ -66,6 +68,9 @@ struct StatusView<'a> {
     /// The other members of a standalone node's cluster.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     other_nodes: &'a [LocalNodeStatus],
+    /// The items that nodes have failed to repair.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    damaged: &'a [DamagedItemView],
 }
 
 impl LocalNodeStatus {
@@ -187,8 +192,11 @@ fn print_with_others(
     let data_dir = layout.root().display().to_string();
     let (nodes, other_nodes) = all.split_at(local);
     let id = config.id.as_deref();
-    let view = StatusView { name: &config.name, id, data_dir, nodes, other_nodes };
-    out::report(globals, &view, format!("{}{}", table(nodes), describe_replicas(all)))?;
+    let asked = all.iter().find(|node| node.accepting);
+    let damaged = &asked.and_then(|it| damage::fetch(layout, config, &it.url)).unwrap_or_default();
+    let view = StatusView { name: &config.name, id, data_dir, nodes, other_nodes, damaged };
+    let text = format!("{}{}{}", table(nodes), describe_replicas(all), damage::describe(damaged));
+    out::report(globals, &view, text)?;
     for node in other_nodes.iter().filter(|node| !node.up) {
         out::note(format_args!(
             "faasm: warning: {} does not respond at {}, so its replicas are not shown",
