@@ -11,6 +11,7 @@ mod mutate;
 mod raft;
 
 mod call_load;
+mod file_damage;
 mod injection;
 mod preload;
 mod state_writes;

@@ -5,6 +5,7 @@ mod damage;
 mod full;
 mod incomplete;
 mod one_node;
+mod repair;
 mod two_down;
 
 use std::os::unix::fs::FileExt;
@@ -17,6 +18,8 @@ use faasm::api::calls::ErrorBody;
 use faasm::wire::state::shards::{SHARDS, StateKey};
 use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
+
+use crate::file_damage::files;
 
 /// The time limits for a failover, if the dead node was a follower or the Raft leader.
 const FAILOVER: Duration = Duration::from_secs(5);
@@ -183,21 +186,6 @@ fn flip(path: &Path, at: u64) {
     let mut byte = [0];
     file.read_exact_at(&mut byte, at).expect("the file should be large enough");
     file.write_all_at(&[byte[0] ^ 0x10], at).expect("the write should succeed");
-}
-
-/// The files under a directory whose names match.
-fn files(dir: &Path, wanted: &dyn Fn(&str) -> bool) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    // The directory of a replica that is being rebuilt may have been removed.
-    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
-        let path = entry.path();
-        if path.is_dir() {
-            found.extend(files(&path, wanted));
-        } else if path.file_name().and_then(|name| name.to_str()).is_some_and(wanted) {
-            found.push(path);
-        }
-    }
-    found
 }
 
 /// The files of all values on a node, once it has them. Skips files that are still too short to

@@ -9,51 +9,18 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
 use super::*;
+use crate::file_damage::corrupt_file;
 
 /// Files that are damaged in a round.
 const FILES: usize = 40;
-/// The size of a disk page.
-const PAGE: u64 = 4_096;
-
-/// Corrupts a file in a random way, and returns a description.
-fn corrupt_file(path: &Path, random: &mut StdRng) -> &'static str {
-    let Ok(file) = std::fs::OpenOptions::new().read(true).write(true).open(path) else {
-        return "is gone";
-    };
-    let len = file.metadata().map_or(0, |data| data.len());
-    if len == 0 {
-        return "is empty";
-    }
-    let at = random.random_range(0..len);
-    match random.random_range(0..10) {
-        0 => {
-            file.set_len(at).expect("the file should be truncated");
-            "is cut"
-        }
-        1 => {
-            let page = at / PAGE * PAGE;
-            let zeros = vec![0; (len - page).min(PAGE) as usize];
-            file.write_all_at(&zeros, page).expect("the write should succeed");
-            "has a page of zeros"
-        }
-        2 => {
-            file.write_all_at(&[7; 100], len).expect("the write should succeed");
-            "is longer"
-        }
-        3 => {
-            drop(file);
-            std::fs::remove_file(path).expect("the file should be removed");
-            "is removed"
-        }
-        _ => {
-            flip(path, at);
-            "has a flipped bit"
-        }
-    }
-}
 
 /// Retries until the request succeeds, because a repair may delay it.
-fn request_with_retries(cluster: &Processes, node: usize, line: &str, body: &[u8]) -> Response {
+pub(super) fn request_with_retries(
+    cluster: &Processes,
+    node: usize,
+    line: &str,
+    body: &[u8],
+) -> Response {
     wait_for(line, 2 * WAIT_TIMEOUT, || {
         let response = cluster.request(node, line, body);
         (response.status != 503).then_some(response)
@@ -79,10 +46,9 @@ fn read(cluster: &Processes, node: usize, keys: &[String], round: u8) {
 
 fn corrupt_files(cluster: &Processes, node: usize, random: &mut StdRng) {
     let state = cluster.dir().join(format!("n{node}/state"));
-    let mut all = files(&state.join("values"), &|_| true);
+    let all = files(&state.join("values"), &|_| true);
     let logs = files(&state.join("log"), &|name| !name.contains("LOCK"));
     let mut done: std::collections::BTreeMap<String, usize> = Default::default();
-    all.sort();
     for _ in 0..FILES {
         let log = random.random_bool(0.03);
         let Some(path) = (if log { &logs } else { &all }).choose(random) else { continue };

@@ -17,8 +17,20 @@ pub(super) fn kill_all(cluster: &Processes, nodes: usize) {
     }
 }
 
-/// Flips a bit in the index of the batch that has this payload, in the state's newest log file.
+/// Without its summary, a node cannot tell what a damaged log has lost.
+fn remove_log_summary(cluster: &Processes, node: usize) {
+    let summary = cluster.dir().join(format!("n{node}/state/log-summary"));
+    std::fs::remove_file(summary).expect("the log should have a summary");
+}
+
+/// Makes the log unusable from the batch that has this payload.
 pub(super) fn damage_log_after(cluster: &Processes, node: usize, payload: &[u8]) {
+    damage_batch(cluster, node, payload);
+    remove_log_summary(cluster, node);
+}
+
+/// Flips a bit in the index of the batch that has this payload, in the state's newest log file.
+fn damage_batch(cluster: &Processes, node: usize, payload: &[u8]) {
     let dir = cluster.dir().join(format!("n{node}/state/log"));
     let logs = files(&dir, &|name| name.ends_with(".raftlog"));
     let newest = logs.iter().max().expect("the state has a log file");
@@ -64,11 +76,39 @@ fn a_kill_is_not_reported_as_corruption_and_a_flipped_bit_is() {
         newest,
         bytes.iter().rposition(|byte| *byte != 0).expect("the file should not be empty") as u64,
     );
+    remove_log_summary(&cluster, 1);
     for _ in 0..2 {
         assert!(!cluster.faasm(&["cluster", "up"]).status.success(), "the node should not start");
         let log = node_log(&cluster);
         assert!(log.contains("state/log is corrupt: acknowledged writes are missing"), "{log}");
     }
+}
+
+#[test]
+fn a_damaged_log_costs_only_the_shard_whose_record_is_lost() {
+    let cluster = Processes::with_options(1, "[state]\npatience_ms = 1000\n");
+    let keys = keys();
+    let (lost, intact) = keys[..8].split_at(1);
+    put(&cluster, 1, intact, 1);
+    put(&cluster, 1, lost, 1);
+    let mark = b"this record is lost";
+    assert!(cluster.request(1, &format!("PUT /v1/state/alice/{}", lost[0]), mark).status < 300);
+    put(&cluster, 1, intact, 2);
+    kill(&cluster);
+    damage_batch(&cluster, 1, mark);
+
+    cluster.restart();
+    wait_until_served(&cluster, 1, intact);
+    check(&cluster, 1, intact, 2);
+    wait_for("the shard is reported", WAIT_TIMEOUT, || {
+        cluster.ready(1).filter(|(_, view)| view.unavailable_shards == [0])
+    });
+
+    cluster.run_ok(&["cluster", "down"]);
+    recover(&cluster, "--yes");
+    cluster.restart();
+    check(&cluster, 1, lost, 1);
+    check(&cluster, 1, intact, 2);
 }
 
 #[test]
@@ -88,17 +128,10 @@ fn one_corrupt_value_does_not_destroy_the_other_values_of_its_shard() {
     flip(&value_file(&cluster, 1, &bytes(&corrupt[0], 1)), CORRUPT_OFFSET);
 
     cluster.restart();
-    wait_for("the corruption is found", WAIT_TIMEOUT, || {
-        let response = cluster.request(1, &format!("GET /v1/state/alice/{}", corrupt[0]), b"");
-        assert!(response.status >= 500, "status {}", response.status);
-        node_log(&cluster).contains("cannot be used").then_some(())
-    });
-    assert!(cluster.faasm(&["cluster", "down"]).status.success());
-    cluster.restart();
-    wait_for("the intact value is served", WAIT_TIMEOUT, || {
-        let response = cluster.request(1, &format!("GET /v1/state/alice/{}", intact[0]), b"");
-        (response.body == bytes(&intact[0], 1)).then_some(())
-    });
+    wait_until_served(&cluster, 1, intact);
+    let response = cluster.request(1, &format!("GET /v1/state/alice/{}", corrupt[0]), b"");
+    assert_eq!(response.code(), "FAASM_EIO", "{}", response.text());
+    check(&cluster, 1, intact, 1);
 
     cluster.run_ok(&["cluster", "down"]);
     let report = recover(&cluster, "--yes");
