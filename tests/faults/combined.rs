@@ -1,5 +1,5 @@
-//! Runs every kind of workload at once, under kills, pauses, partitions, power failures and full
-//! disks. Nothing that was acknowledged may be lost, and no resource may leak.
+//! Runs every kind of workload at once, under kills, pauses, partitions, power failures, full
+//! disks and damaged files. Nothing that was acknowledged may be lost, and no resource may leak.
 //!
 //! A run consists of rounds on one cluster. Each round checks all its data, also in a restored
 //! backup, and then deletes it. `FAASM_COMBINED_FAULTS` sets the number of faults,
@@ -9,6 +9,7 @@ mod backups;
 mod disk;
 mod idle;
 mod nemesis;
+mod quorum;
 mod requests;
 
 use std::path::Path;
@@ -19,6 +20,7 @@ use std::time::{Duration, Instant};
 use faasm::api::redundancy::RedundancyView;
 use faasm_harness::{isolated, seed, setting};
 use faasm_testkit::client::Gateways;
+use faasm_testkit::commands::binary;
 use faasm_testkit::elastic::ElasticCluster;
 use faasm_testkit::guests::guest_bytes;
 use faasm_testkit::netns::Hosts;
@@ -42,6 +44,8 @@ const OPTIONS: &str = "state.log_bytes = '4MiB'\nconsensus.snapshot_after = 300\
 const BURST: u64 = 10;
 /// The faults of a round must not use up the retries of its job.
 const BURSTS_PER_ROUND: u64 = 5;
+/// The exit code of `faasm shards verify` if it cannot repair something.
+const DAMAGE_REMAINS: i32 = 119;
 
 #[test]
 fn nothing_is_lost_or_leaked_with_all_workloads_under_all_faults() {
@@ -139,19 +143,23 @@ impl Run<'_> {
             });
         };
         writers.wait_for_progress();
+        let quorum = nemesis.quorum.clone();
         let backup = std::thread::scope(|scope| {
             let stopping = [&stop, &faults_over].map(StopOnDrop);
             requests.spawn(scope, &stop);
             let backups =
-                scope.spawn(|| backups::take(hosts, self.scratch, &writers, &faults_over));
+                scope.spawn(|| backups::take(hosts, self.scratch, &writers, &quorum, &faults_over));
             crate::actors::verify_during(&messages, || {
                 wait_for_progress();
                 for burst in 1..=bursts {
                     // An object has two replicas, so it need survive only one fault.
                     requests.check_objects_across(|| nemesis.inject_one());
                     nemesis.inject_overlapping(BURST - 1);
+                    nemesis.supervise_during(|| self.wait_until_in_sync());
+                    nemesis.damage_state();
                     faults_over.store(burst == bursts, Ordering::SeqCst);
                     nemesis.supervise_during(wait_for_progress);
+                    self.verify_shards();
                 }
                 drop(stopping);
                 job.stop();
@@ -178,6 +186,18 @@ impl Run<'_> {
             let response = self.client().send("GET /v1/nodes/redundancy", b"", &[])?;
             let view: RedundancyView = response.json();
             if view.in_sync && view.lost.is_empty() { Ok(()) } else { Err(format!("{view:?}")) }
+        });
+    }
+
+    /// Repairs all damage, so that the next faults find an intact copy of everything on every node.
+    fn verify_shards(&self) {
+        eventually("all replicas are verified", || {
+            let mut command = self.hosts.command(&["exec", "0"]);
+            command.arg(binary()).args(["shards", "verify", "--data-dir"]).arg(self.hosts.dir());
+            let output = command.output().expect("faasm should start");
+            print!("  {}", String::from_utf8_lossy(&output.stdout));
+            assert_ne!(output.status.code(), Some(DAMAGE_REMAINS), "damage was not repaired");
+            if output.status.success() { Ok(()) } else { Err(format!("{output:?}")) }
         });
     }
 

@@ -1,8 +1,9 @@
-//! A backup that reports success during faults has every write that was acknowledged before it.
+//! A backup that reports success during faults has every write that was acknowledged before it,
+//! and a backup fails only if the quorum is lost.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use faasm_testkit::client::{Gateways, HttpRequest};
 use faasm_testkit::commands::{binary, succeeds};
@@ -10,11 +11,10 @@ use faasm_testkit::elastic::ElasticCluster;
 use faasm_testkit::netns::Hosts;
 use faasm_testkit::wait::report_delay;
 
+use super::quorum::QuorumHistory;
 use crate::procedures::writers::{Acknowledgements, Writers, check_writes};
 
 const PAUSE: Duration = Duration::from_secs(3);
-/// On a busy machine, no backup may succeed until the faults are over.
-const MAX_FAILURES: usize = 30;
 /// A backup has no compiled code, and a node compiles at a low priority.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(300);
 const FILES: [&str; 3] = ["backup", "--key-file", "backup.key"];
@@ -26,24 +26,35 @@ pub struct Backup {
 
 /// Takes backups until `stop` is set, and returns the last one that succeeded. All have the same
 /// name, because one that fails must not replace its predecessor.
-pub fn take(hosts: &Hosts, scratch: &Path, writers: &Writers, stop: &AtomicBool) -> Backup {
-    let (mut last, mut successes, mut failures) = (None, 0, Vec::new());
-    while !stop.load(Ordering::SeqCst) || (last.is_none() && failures.len() < MAX_FAILURES) {
+pub fn take(
+    hosts: &Hosts,
+    scratch: &Path,
+    writers: &Writers,
+    quorum: &QuorumHistory,
+    stop: &AtomicBool,
+) -> Backup {
+    let mut last = None;
+    let mut successes = 0;
+    let mut failures = 0;
+    while !stop.load(Ordering::SeqCst) || last.is_none() {
         let acknowledgements = writers.acknowledgements();
+        let started = Instant::now();
         let mut command = hosts.command(&["exec", "0"]);
         command.arg(binary()).arg("backup").args(FILES).arg("--data-dir").arg(hosts.dir());
         let output = command.current_dir(scratch).output().expect("faasm should start");
         if output.status.success() {
-            (last, successes) = (Some(acknowledgements), successes + 1);
+            last = Some(acknowledgements);
+            successes += 1;
         } else {
             let error = String::from_utf8_lossy(&output.stderr).trim_end().to_owned();
             println!("  a backup has failed ({}): {error}", output.status);
-            failures.push(error);
+            assert!(!quorum.has_held_since(started), "a backup has failed despite a quorum");
+            failures += 1;
         }
         std::thread::sleep(PAUSE);
     }
-    println!("  {successes} backups succeeded, and {} failed", failures.len());
-    let acknowledgements = last.unwrap_or_else(|| panic!("all backups failed: {failures:?}"));
+    println!("  {successes} backups succeeded, and {failures} failed without a quorum");
+    let acknowledgements = last.expect("the loop continues until a backup succeeds");
     Backup { directory: scratch.to_owned(), acknowledgements }
 }
 

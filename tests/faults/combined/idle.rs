@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// More than the clients can make in the ten minutes for which records are kept.
 const MAX_RECORDS: usize = 8000;
 /// Gauges that are 0 on a node without data.
-const EMPTY: [&str; 7] = [
+const EMPTY: [&str; 8] = [
     "faasm_actors_active",
     "faasm_actor_queued_messages",
     "faasm_blob_kept_bytes",
@@ -28,6 +28,7 @@ const EMPTY: [&str; 7] = [
     "faasm_object_replicas",
     "faasm_object_stored_bytes",
     "faasm_state_copies_failed",
+    "faasm_state_damaged_items",
 ];
 
 /// The resources and the disk use of each node of an empty cluster.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -14,10 +15,14 @@ use rand::prelude::*;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::disk::Disk;
+use super::quorum::QuorumHistory;
+use crate::file_damage::{corrupt_file, files};
 use crate::injection::HostFault;
 
 /// Lines of each node's log that are shown when the test fails.
 const LOG_TAIL_LINES: &str = "200";
+/// The files of values and checkpoints that are damaged at once.
+const DAMAGED_FILES: usize = 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
@@ -48,6 +53,9 @@ pub struct Nemesis<'a> {
     /// A node whose process is never terminated.
     pub survivor: Option<usize>,
     pub injected: BTreeMap<Kind, u64>,
+    pub quorum: Arc<QuorumHistory>,
+    /// How often the state's log of each node has been damaged.
+    damaged_logs: BTreeMap<usize, usize>,
     hosts: &'a Hosts,
     disks: Vec<Disk>,
     /// The nodes whose disks have just been full. A node stops if its Raft log cannot grow.
@@ -66,6 +74,8 @@ impl<'a> Nemesis<'a> {
         Self {
             survivor: None,
             injected: BTreeMap::new(),
+            quorum: Arc::new(QuorumHistory::new(hosts.count)),
+            damaged_logs: BTreeMap::new(),
             hosts,
             disks,
             may_stop: Mutex::default(),
@@ -88,6 +98,35 @@ impl<'a> Nemesis<'a> {
         *self.injected.entry(Kind::Blackout).or_default() += 1;
         self.perform(Kind::Blackout, 1, Duration::ZERO);
         self.inject_groups(count as usize - before - 1);
+    }
+
+    /// Flips bits in, truncates and removes files of the state of one node, while it runs and again
+    /// after a kill. All other replicas must be intact and in sync.
+    pub fn damage_state(&mut self) {
+        let nodes = (1..=self.hosts.count).filter(|node| Some(*node) != self.survivor);
+        let node = nodes.choose(&mut self.random).unwrap();
+        println!("{:8.1?} damage to the state of n{node}", self.started.elapsed());
+        let state = self.hosts.dir().join(format!("n{node}/state"));
+        self.damage_files(&files(&state.join("values"), &|_| true), DAMAGED_FILES);
+        sleep(Duration::from_secs(2));
+        self.quorum.clone().during(1, || {
+            self.signal(node, Signal::KILL);
+            wait_for_exit(self.hosts, node);
+            self.damage_files(&files(&state.join("values"), &|_| true), DAMAGED_FILES);
+            if self.random.random_ratio(3, 4) {
+                self.damage_files(&files(&state.join("log"), &|name| name != "LOCK"), 1);
+                *self.damaged_logs.entry(node).or_default() += 1;
+            } else {
+                self.damage_files(&[state.join("log-summary")], 1);
+            }
+            self.start(node);
+        });
+    }
+
+    fn damage_files(&mut self, candidates: &[PathBuf], count: usize) {
+        for path in candidates.choose_multiple(&mut self.random, count) {
+            println!("  {} {}", path.display(), corrupt_file(path, &mut self.random));
+        }
     }
 
     fn inject_groups(&mut self, mut count: usize) {
@@ -129,6 +168,11 @@ impl<'a> Nemesis<'a> {
     }
 
     fn perform(&self, kind: Kind, node: usize, duration: Duration) {
+        let faulty = if kind == Kind::Blackout { self.hosts.count } else { 1 };
+        self.quorum.during(faulty, || self.inject_and_heal(kind, node, duration));
+    }
+
+    fn inject_and_heal(&self, kind: Kind, node: usize, duration: Duration) {
         println!("{:8.1?} {kind:?} of n{node} for {duration:.1?}", self.started.elapsed());
         self.supervise(node);
         let cut = |fault: HostFault| {
@@ -208,14 +252,18 @@ impl<'a> Nemesis<'a> {
         println!("{:8.1?} recovered after {faults} faults", self.started.elapsed());
     }
 
-    /// No fault damages synced data. A node that discards its log recovers from the other replicas,
-    /// so the workloads would not reveal it.
+    /// Only [`Self::damage_state`] damages synced data. A node that discards or salvages its log
+    /// recovers from the other replicas, so the workloads would not reveal it.
     pub fn assert_no_log_is_corrupt(&self) {
         for node in 1..=self.hosts.count {
             let output = std::fs::read(self.node_log(node)).unwrap();
-            for line in String::from_utf8_lossy(&output).lines() {
+            let output = String::from_utf8_lossy(&output);
+            for line in output.lines() {
                 assert!(!line.contains("log is corrupt"), "n{node} has reported: {line}");
             }
+            let salvages = output.matches("the state log is damaged").count();
+            let damaged = self.damaged_logs.get(&node).copied().unwrap_or(0);
+            assert!(salvages <= damaged, "n{node} has salvaged a log that no fault has damaged");
         }
     }
 
