@@ -36,7 +36,9 @@ impl Outbound {
     }
 
     pub fn discard(&mut self, shard: ShardId) {
-        self.queues.values_mut().for_each(|queue| queue.retain(|(message, _)| message.shard != shard));
+        self.queues
+            .values_mut()
+            .for_each(|queue| queue.retain(|(message, _)| message.shard != shard));
     }
 
     /// Sends all queued messages, in order.

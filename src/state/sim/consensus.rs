@@ -96,7 +96,11 @@ impl SimRaft {
             net: net.clone(),
             members,
             shards,
-            latest: watch::Sender::new(Arc::new(RaftState { version, replicas: 3, ..RaftState::default() })),
+            latest: watch::Sender::new(Arc::new(RaftState {
+                version,
+                replicas: 3,
+                ..RaftState::default()
+            })),
             expiries: Mutex::default(),
             running: Mutex::default(),
             faults: Mutex::default(),
@@ -130,7 +134,12 @@ impl SimRaft {
         tracing::debug!(?changes, %proposer, "changing shards");
         self.append(|state| {
             let live = |node| state.sessions.contains_key(&node);
-            let context = ShardChangeContext { members: &self.members, live: &live, proposer, replicas: state.replicas };
+            let context = ShardChangeContext {
+                members: &self.members,
+                live: &live,
+                proposer,
+                replicas: state.replicas,
+            };
             Arc::make_mut(&mut state.table).apply(&ShardCommand { changes }, context).is_ok()
         })
     }
@@ -166,10 +175,15 @@ impl SimRaft {
                 };
                 (*node, health)
             };
-            let inputs = (state.table.clone(), self.members.all().keys().map(health).collect(), state.replicas);
+            let inputs = (
+                state.table.clone(),
+                self.members.all().keys().map(health).collect(),
+                state.replicas,
+            );
             if planned.as_ref() != Some(&inputs) {
                 let can_create = state.sessions.len() == self.members.all().len();
-                let command = plan::next_changes(&inputs.0, &inputs.1, inputs.2, REPLACE_AFTER, can_create);
+                let command =
+                    plan::next_changes(&inputs.0, &inputs.1, inputs.2, REPLACE_AFTER, can_create);
                 let mut changes = command.map(|command| command.changes).unwrap_or_default();
                 changes.retain(|change| change.shard.0 < self.shards);
                 if !changes.is_empty() {

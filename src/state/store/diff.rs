@@ -224,9 +224,13 @@ impl ShardStore {
         let mut replica = self.lock_usable(shard)?;
         require_repair_attempt(&mut replica, damaged, unreplayed)?;
         Ok(if unreplayed.is_none() || replica.values.is_guarded() {
-            let is_sent = |chunk: u64| ranges.iter().any(|it| (it.pages.0..it.pages.0 + it.pages.1).contains(&chunk));
-            let newest_first = replica.values.logged_hashes.iter().rev().filter(|it| is_sent(it.chunk));
-            let hashes = newest_first.map(|it| (it.chunk, it.seq, it.hash)).take(MAX_HASHES).collect();
+            let is_sent = |chunk: u64| {
+                ranges.iter().any(|it| (it.pages.0..it.pages.0 + it.pages.1).contains(&chunk))
+            };
+            let newest_first =
+                replica.values.logged_hashes.iter().rev().filter(|it| is_sent(it.chunk));
+            let hashes =
+                newest_first.map(|it| (it.chunk, it.seq, it.hash)).take(MAX_HASHES).collect();
             DiffPart::UnverifiedPages { ranges, unavailable, hashes }
         } else {
             DiffPart::UnreplayedPages { ranges, unavailable }

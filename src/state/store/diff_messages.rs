@@ -61,7 +61,11 @@ pub enum DiffPart {
     UnreplayedPages { ranges: Vec<DiffPageRange>, unavailable: Vec<StateKey> },
     /// Like `Pages`, but the importer must repair those that differ from their checksums, unless its
     /// replay arrives at one of these logged hashes. Requires protocol version 14.
-    UnverifiedPages { ranges: Vec<DiffPageRange>, unavailable: Vec<StateKey>, hashes: Vec<ChunkMetadata> },
+    UnverifiedPages {
+        ranges: Vec<DiffPageRange>,
+        unavailable: Vec<StateKey>,
+        hashes: Vec<ChunkMetadata>,
+    },
     /// Like `Rows`, but some fragments are damaged. Requires protocol version 14.
     UnverifiedRows(Box<UnverifiedRows>),
 }

@@ -21,8 +21,8 @@ use super::removal::OldReplica;
 use super::shard::StoredShard;
 use super::{ShardStore, StoreError};
 use crate::values::{
-    ApplyFault, BOUND_BYTES, BOUNDS_PER_PAGE, BoundsFile, FIRST_IMPORTED_FILE, FileId, KeyEntry, LoggedHash,
-    ShardFileSystem, ShardValues, StageId, StagedBytes, StoredRow,
+    ApplyFault, BOUND_BYTES, BOUNDS_PER_PAGE, BoundsFile, FIRST_IMPORTED_FILE, FileId, KeyEntry,
+    LoggedHash, ShardFileSystem, ShardValues, StageId, StagedBytes, StoredRow,
 };
 
 #[derive(Debug, Default)]

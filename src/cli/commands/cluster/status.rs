@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use faasm_api::calls::ReadyView;
+use faasm_api::damage::DamagedItemView;
 use faasm_api::redundancy::{ToleranceView, UnhealthyReplicasView};
 use faasm_config::{ClusterConfig, NodeAddress};
 use faasm_terminal::hint;
@@ -11,7 +12,7 @@ use faasm_types::id::NodeId;
 use faasm_util::plural::{counted, counted_as};
 use serde::Serialize;
 
-use super::survival;
+use super::{damage, survival};
 use crate::client::ClusterClient;
 use crate::commands::shard_list::format_shards;
 use crate::connection::credentials::ClientCredentials;
@@ -73,6 +74,9 @@ struct StatusView<'a> {
     /// Why they are not known.
     #[serde(skip_serializing_if = "Option::is_none")]
     survives_error: Option<String>,
+    /// The items that nodes have failed to repair.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    damaged: &'a [DamagedItemView],
 }
 
 /// What is printed besides the problems of all nodes.
@@ -202,6 +206,9 @@ fn print_parts(
     let data_dir = layout.root().display().to_string();
     let (nodes, other_nodes) = all.split_at(parts.local);
     let id = config.id.as_deref();
+    let url = all.iter().find(|node| node.accepting).map(|node| node.url.as_str());
+    let client = survival::connect(globals, layout, config, url);
+    let damaged = &client.as_ref().ok().and_then(damage::fetch).unwrap_or_default();
     let mut view = StatusView {
         name: &config.name,
         id,
@@ -210,11 +217,12 @@ fn print_parts(
         other_nodes,
         survives: None,
         survives_error: None,
+        damaged,
     };
-    let mut text = format!("{}{}", table(nodes), describe_replicas(all));
+    let mut text =
+        format!("{}{}{}", table(nodes), describe_replicas(all), damage::describe(damaged));
     if parts.has_tolerance {
-        let url = all.iter().find(|node| node.accepting).map(|node| node.url.as_str());
-        match survival::fetch(globals, layout, config, url) {
+        match client.and_then(|client| survival::fetch(&client)) {
             Ok(tolerance) => {
                 text += &format!("\n\n{}", out::tolerance::describe(&tolerance));
                 view.survives = Some(tolerance);

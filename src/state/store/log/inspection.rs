@@ -141,7 +141,11 @@ impl LogInspection {
     fn into_condition(self, files: Vec<LogFileName>) -> LogCondition {
         let required = self.confirmed.max(self.last_commit);
         let Some(expected) = self.expected.filter(|expected| expected.commit >= required) else {
-            return if self.has_unreadable_blocks { LogCondition::Unreadable } else { LogCondition::Unknown };
+            return if self.has_unreadable_blocks {
+                LogCondition::Unreadable
+            } else {
+                LogCondition::Unknown
+            };
         };
         let is_complete = self.last_commit == expected.commit
             && self.found.iter().zip(&expected.shards).all(|(found, shard)| found.matches(shard));
