@@ -13,6 +13,7 @@ HOUR = 60 * MINUTE
 BUILD = ("release-build",)
 WHEEL = (*BUILD, "wheel-build")
 COMBINED = f"FAASM_COMBINED_FAULTS=1000 scripts/test --strict --timeout {3 * HOUR} faults::combined::nothing"
+SIMULATION = f"FAASM_SIM_SECONDS={HOUR} scripts/test --strict --timeout {2 * HOUR} state::sim::random_faults"
 
 # The deadlines only detect hangs. They allow for a busy machine with two cores and empty caches.
 STEPS = [
@@ -21,6 +22,7 @@ STEPS = [
     Step("patch-releases", f"{HERE}/patch-releases", 15 * MINUTE),
     Step("tests", 'scripts/test --all --strict --resume "$RELEASE_STEP_DIR/results"', 8 * HOUR),
     Step("mpi-restores", f"{HERE}/mpi-restores", 2 * HOUR),
+    Step("state-simulation", SIMULATION, 3 * HOUR),
     Step("faults-3", f"FAASM_COMBINED_NODES=3 {COMBINED}", 4 * HOUR),
     Step("faults-5", f"FAASM_COMBINED_NODES=5 {COMBINED}", 4 * HOUR),
     Step("demo", "scripts/demo --build", HOUR),

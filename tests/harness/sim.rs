@@ -3,6 +3,7 @@
 use std::fmt;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::{Duration, Instant};
 
 /// Each thread of [`assert_seeds_pass`] stops after this many failures.
 const MAX_FAILURES_PER_THREAD: usize = 12;
@@ -41,21 +42,24 @@ pub fn first_failure<T>(
     seeds: Range<u64>,
     run: impl Fn(u64) -> Result<T, Violation> + Sync,
 ) -> Option<(u64, Violation)> {
-    failures(seeds, 1, run).into_iter().next()
+    failures(seeds, None, 1, run).into_iter().next()
 }
 
-/// Runs `FAASM_SEED`, or else `FAASM_SIM_SEEDS` seeds, or else `default_seeds`. A failure says how
-/// to replay it with the test filter `test`.
+/// Runs `FAASM_SEED`, or else new seeds for `FAASM_SIM_SECONDS`, or else `FAASM_SIM_SEEDS` seeds, or
+/// else `default_seeds`. A failure says how to replay it with the test filter `test`.
 pub fn assert_seeds_pass<T>(
     test: &str,
     default_seeds: u64,
     run: impl Fn(u64) -> Result<T, Violation> + Sync,
 ) {
-    let seeds = match crate::setting("FAASM_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..crate::setting("FAASM_SIM_SEEDS").unwrap_or(default_seeds),
+    let duration = crate::setting("FAASM_SIM_SECONDS").map(Duration::from_secs);
+    let seeds = match (crate::setting("FAASM_SEED"), duration) {
+        (Some(seed), _) => seed..seed + 1,
+        (None, Some(_)) => u64::from(rand::random::<u32>())..u64::MAX,
+        (None, None) => 0..crate::setting("FAASM_SIM_SEEDS").unwrap_or(default_seeds),
     };
-    let failed = failures(seeds, MAX_FAILURES_PER_THREAD, run);
+    let deadline = duration.map(|duration| Instant::now() + duration);
+    let failed = failures(seeds, deadline, MAX_FAILURES_PER_THREAD, run);
     let Some((seed, _)) = failed.first() else { return };
     let all: String =
         failed.iter().map(|(seed, reason)| format!("seed {seed}: {reason}\n")).collect();
@@ -65,6 +69,7 @@ pub fn assert_seeds_pass<T>(
 /// Runs seeds on all cores, and returns the first failures of each thread, sorted by seed.
 fn failures<T>(
     seeds: Range<u64>,
+    deadline: Option<Instant>,
     per_thread: usize,
     run: impl Fn(u64) -> Result<T, Violation> + Sync,
 ) -> Vec<(u64, Violation)> {
@@ -73,6 +78,7 @@ fn failures<T>(
     std::thread::scope(|scope| {
         let spawn = |thread| {
             let seeds = seeds.clone().skip(thread).step_by(threads);
+            let seeds = seeds.take_while(move |_| deadline.is_none_or(|at| Instant::now() < at));
             scope.spawn(move || seeds.filter_map(failure).take(per_thread).collect::<Vec<_>>())
         };
         let workers: Vec<_> = (0..threads).map(spawn).collect();

@@ -13,6 +13,7 @@ const TEST_SUPPORT: &[&str] = &[
     "src/consensus/testnet.rs",
     "src/mpi/coll/stress.rs",
     "src/state/fake.rs",
+    "src/state/sim/",
     "src/state/trees/sim",
 ];
 
