@@ -203,7 +203,7 @@ impl NodeOptions {
     }
 
     /// The settings that must not be zero.
-    fn nonzero_settings(&self) -> [(&'static str, u64); 22] {
+    fn nonzero_settings(&self) -> [(&'static str, u64); 21] {
         [
             ("net.queue_bytes", self.net.queue_bytes as u64),
             ("consensus.snapshot_after", self.consensus.snapshot_after),
@@ -218,7 +218,6 @@ impl NodeOptions {
             ("blobs.scrub_period", u64::from(!self.blobs.scrub_period.is_zero())),
             ("state.log_bytes", self.state.log_bytes),
             ("state.scrub_rate", self.state.scrub_rate),
-            ("state.rebuild_rate", self.state.rebuild_rate),
             ("state.threads", self.state.threads as u64),
             ("state.patience_ms", self.state.patience_ms),
             ("gateway.body_bytes", self.gateway.body_bytes as u64),
