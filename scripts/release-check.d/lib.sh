@@ -4,7 +4,7 @@
 source "$(dirname "${BASH_SOURCE[0]}")/../lib.sh"
 
 # Update these after each release.
-readonly previous_version=0.3 previous_commit=c1ba711d
+readonly previous_version=0.4 previous_commit=be939802
 
 readonly step_dir=${RELEASE_STEP_DIR:?run this step through scripts/release-check}
 readonly release_binary=${step_dir%/*}/release-build/bin/faasm

@@ -197,7 +197,7 @@ def replica_count(trial: Trial) -> None:
     expect(trial.cluster.json("GET", "/v1/nodes/replicas")["replicas"], 3)
 
 
-@feature("nodes", "ps", "logs --failed load/echo", "gc")
+@feature("nodes", "ps", "logs --failed load/echo", "gc", "shards verify")
 def command(trial: Trial, variant: str) -> None:
     trial.faasm(*variant.split())
 
