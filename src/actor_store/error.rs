@@ -48,7 +48,7 @@ impl ActorStoreError {
     /// The error of a failed read of an actor's value.
     pub(crate) fn of_read(actor: &ActorId, error: StateError) -> Self {
         match error {
-            StateError::Rejected(OpRejection::Damaged(_)) => {
+            StateError::Rejected(OpRejection::Damaged { .. }) => {
                 Self::Damaged(actor.clone(), NO_INTACT_COPY)
             }
             other => other.into(),
@@ -83,7 +83,7 @@ impl From<StateError> for ActorStoreError {
             StateError::Rejected(OpRejection::Mismatch(_)) => Self::Conflict,
             StateError::Rejected(OpRejection::TooBig(reason)) => Self::Quota(reason),
             StateError::Rejected(OpRejection::NoSpace) => Self::DiskFull,
-            StateError::Rejected(OpRejection::Damaged(_)) => Self::WriteOverDamage,
+            StateError::Rejected(OpRejection::Damaged { .. }) => Self::WriteOverDamage,
             StateError::Indeterminate(reason) => Self::Indeterminate(reason),
             other => Self::Unavailable(other.to_string()),
         }

@@ -78,7 +78,7 @@ async fn export_value(
         match error {
             StateError::Rejected(OpRejection::Missing) => return Ok(()),
             StateError::Rejected(OpRejection::Retry) => lost_versions += 1,
-            StateError::Rejected(OpRejection::Damaged(_)) => {
+            StateError::Rejected(OpRejection::Damaged { .. }) => {
                 return sink.push_missing(MissingItem::damaged(what)).await;
             }
             error => retries.pause(handles, state_error(&what, &error)).await?,

@@ -48,7 +48,9 @@ fn call_store_error(error: StateError) -> CallStoreError {
     match error {
         StateError::Rejected(OpRejection::TooBig(reason)) => CallStoreError::Full(reason),
         StateError::Rejected(OpRejection::NoSpace) => CallStoreError::DiskFull,
-        StateError::Rejected(OpRejection::Damaged(reason)) => CallStoreError::Damaged(reason),
+        StateError::Rejected(OpRejection::Damaged { reason, .. }) => {
+            CallStoreError::Damaged(reason)
+        }
         error => CallStoreError::Unavailable(error.to_string()),
     }
 }

@@ -44,7 +44,7 @@ pub enum FileError {
     #[error("read-only file system")]
     ReadOnly,
     /// Stored data fails its checksum on every running replica. It is never the result of a logged
-    /// change.
+    /// change. Unless it is final, a replica that is down may have an intact copy.
     #[error("the stored data is damaged, and no running node has an intact copy")]
-    Damaged,
+    Damaged { is_final: bool },
 }

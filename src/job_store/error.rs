@@ -25,8 +25,8 @@ impl From<StateError> for JobStoreError {
         match error {
             StateError::Rejected(OpRejection::TooBig(reason)) => Self::Quota(reason),
             StateError::Rejected(OpRejection::NoSpace) => Self::DiskFull,
-            StateError::Rejected(OpRejection::Damaged(_)) => {
-                Self::Corrupt("no running node has an intact copy of a part of it")
+            StateError::Rejected(OpRejection::Damaged { is_final: true, .. }) => {
+                Self::Corrupt("no node has an intact copy of a part of it")
             }
             other => Self::Unavailable(other.to_string()),
         }

@@ -135,7 +135,7 @@ fn store_error(error: FileError) -> CallError {
     let code = match error {
         FileError::Quota => Errno::Quota,
         FileError::NoSpace => Errno::Full,
-        FileError::Damaged => Errno::Io,
+        FileError::Damaged { .. } => Errno::Io,
         FileError::Unavailable => Errno::Unavailable,
         _ => Errno::Inval,
     };

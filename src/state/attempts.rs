@@ -58,7 +58,7 @@ impl<'a> UnsettledAttempts<'a> {
             OpRejection::Locked => "a call now holds the value's global write lock",
             _ if !self.unanswered_by.contains(&primary) => return StateError::Rejected(rejection),
             // The cause may be gone when the primary processes the earlier attempt.
-            OpRejection::TooBig(reason) | OpRejection::Damaged(reason) => reason,
+            OpRejection::TooBig(reason) | OpRejection::Damaged { reason, .. } => reason,
             OpRejection::Missing => "the value does not exist now",
             OpRejection::Exists => "the value exists now",
             OpRejection::Mismatch(_) if !requires_version(self.op) => {

@@ -66,7 +66,7 @@ pub enum StateError {
 
 fn describe_rejection(rejection: &OpRejection) -> String {
     match rejection {
-        OpRejection::Damaged(reason) => reason.clone(),
+        OpRejection::Damaged { reason, .. } => reason.clone(),
         other => format!("the shard's primary rejected the operation: {other:?}"),
     }
 }
@@ -84,7 +84,7 @@ impl StateError {
             OpRejection::LockLost => Errno::LockLost,
             OpRejection::ReadLock => Errno::Perm,
             OpRejection::NotOwner | OpRejection::Unavailable(_) => Errno::Unavailable,
-            OpRejection::NoSpace | OpRejection::Damaged(_) => Errno::Io,
+            OpRejection::NoSpace | OpRejection::Damaged { .. } => Errno::Io,
             OpRejection::TooBig(_) => Errno::Quota,
             OpRejection::Invalid(_) => Errno::Inval,
         }

@@ -287,9 +287,14 @@ pub enum OpRejection {
     TooBig(String),
     /// The request is invalid; a correct node never sends it.
     Invalid(String),
-    /// No replica has an intact copy of a part of the value or durable call that this text names.
-    /// A value can still be listed, replaced and deleted. Requires protocol version 14.
-    Damaged(String),
+    /// No running replica has an intact copy of a part of a value or a durable call. A value can
+    /// still be listed, replaced and deleted. Requires protocol version 14.
+    Damaged {
+        /// Names the value or the call.
+        reason: String,
+        /// Whether every replica was asked. Only then is this evidence that the part is lost.
+        is_final: bool,
+    },
 }
 
 /// Lists the values on the shards of which a node is the primary.

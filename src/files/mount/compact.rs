@@ -3,7 +3,8 @@
 //! for the new log.
 //!
 //! Damaged data does not stop a compaction. In a piece, it stays where it is. In the log, it is
-//! replaced by [`PieceId::DAMAGED`], so that reading that part of its file continues to fail.
+//! replaced by [`PieceId::DAMAGED`], so that reading that part of its file continues to fail. While a
+//! replica of the log is down, the compaction fails instead, because that one may be intact.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -107,7 +108,7 @@ impl TreeMount {
         let _guard = self.compacting.lock().await;
         // Other errors would be mistaken for the result of the caller's change.
         self.take_over().await.map_err(|error| match error {
-            FileError::NoSpace | FileError::Damaged => error,
+            FileError::NoSpace | FileError::Damaged { .. } => error,
             _ => FileError::Unavailable,
         })
     }
@@ -182,7 +183,7 @@ impl TreeMount {
             let mut data = vec![0; size as usize];
             let parts = group.iter().map(|(_, at, extent)| (*at as usize, *extent)).collect();
             let is_present = match self.gather(parts, log, &mut data).await {
-                Err(FileError::Damaged) => {
+                Err(FileError::Damaged { .. }) => {
                     self.gather_intact(tree, log, &mut group, &mut data).await?
                 }
                 gathered => gathered?,
@@ -223,10 +224,10 @@ impl TreeMount {
                     size += extent.len as usize;
                 }
                 (Ok(false), _) => return Ok(false),
-                (Err(FileError::Damaged), ByteSource::Piece(piece, _)) => {
+                (Err(FileError::Damaged { .. }), ByteSource::Piece(piece, _)) => {
                     self.damaged_pieces.lock().insert(piece);
                 }
-                (Err(FileError::Damaged), ByteSource::Log(_)) => {
+                (Err(FileError::Damaged { is_final: true }), ByteSource::Log(_)) => {
                     tracing::error!(
                         inode = ?file,
                         offset = extent.off,

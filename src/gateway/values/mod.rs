@@ -422,7 +422,7 @@ fn to_api_error(error: StateError, context: impl std::fmt::Display) -> ApiError 
         OpRejection::Invalid(reason) | OpRejection::Unavailable(reason) => {
             format!("{context}: {reason}")
         }
-        OpRejection::Damaged(reason) => reason,
+        OpRejection::Damaged { reason, .. } => reason,
         other => format!("{context}: {other:?}"),
     };
     ApiError::new(code, detail)

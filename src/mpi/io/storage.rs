@@ -156,9 +156,10 @@ fn class_of(reason: FileError) -> i32 {
         FileError::Outside | FileError::Denied => c::MPI_ERR_ACCESS,
         FileError::Locked => c::MPI_ERR_FILE_IN_USE,
         FileError::ReadOnly => c::MPI_ERR_READ_ONLY,
-        FileError::TooLarge | FileError::Unavailable | FileError::LockLost | FileError::Damaged => {
-            c::MPI_ERR_IO
-        }
+        FileError::TooLarge
+        | FileError::Unavailable
+        | FileError::LockLost
+        | FileError::Damaged { .. } => c::MPI_ERR_IO,
     }
 }
 

@@ -29,15 +29,15 @@ pub fn repair_and_retry(
             replica.repair_slice(from, VerifyScope::Item).await
         };
         let repaired = tokio::time::timeout_at(op.deadline.into(), repair).await;
-        let state = match repaired.ok().and_then(Result::ok) {
+        let (state, is_final) = match repaired.ok().and_then(Result::ok) {
             Some(slice) if clock::now() < op.deadline => {
-                slice.damaged.get(&(item.clone(), page)).copied()
+                (slice.damaged.get(&(item.clone(), page)).copied(), !slice.has_skipped_peers)
             }
-            _ => Some(DamageState::Unrepaired),
+            _ => (Some(DamageState::Unrepaired), false),
         };
         match state {
             None => shared.requeue(op),
-            Some(DamageState::Lost) => op.reject(lost_item(&item)),
+            Some(DamageState::Lost) => op.reject(lost_item(&item, is_final)),
             Some(DamageState::Found | DamageState::Unrepaired) => {
                 let reason = format!("{item} is damaged, and has not been repaired yet");
                 op.reject(OpRejection::Unavailable(reason));

@@ -37,6 +37,8 @@ pub struct RepairedSlice {
     pub repaired: u64,
     /// The pages that remain damaged.
     pub damaged: BTreeMap<(StoredItem, u64), DamageState>,
+    /// Whether a replica was not asked for a copy, because its node is down.
+    pub has_skipped_peers: bool,
 }
 
 impl RepairedSlice {
@@ -84,7 +86,7 @@ impl ReplicaRepair {
             next: found.next,
             bytes: found.bytes,
             repaired: found.repaired,
-            damaged: BTreeMap::new(),
+            ..RepairedSlice::default()
         };
         for damaged in found.damaged {
             self.restore(Arc::new(damaged), &mut slice).await?;
@@ -104,17 +106,19 @@ impl ReplicaRepair {
         Ok(slice)
     }
 
-    /// The other running nodes that should have a replica.
-    fn peers(&self) -> BTreeSet<NodeId> {
+    /// The other nodes that should have a replica: those that are running, and those that are down.
+    fn peers(&self) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
         let NodePorts { me, consensus, .. } = &self.ports;
         let entry = consensus.shard(self.shard);
         let nodes = entry.iter().flat_map(|entry| entry.in_sync.iter().chain(&entry.targets));
-        nodes.copied().filter(|node| node != me && consensus.session_of(*node).is_some()).collect()
+        let others = nodes.copied().filter(|node| node != me);
+        others.partition(|node| consensus.session_of(*node).is_some())
     }
 
-    /// Asks all peers at once, and yields their answers as they arrive.
+    /// Asks the `peers` at once, and yields their answers as they arrive.
     fn fetch(
         &self,
+        peers: BTreeSet<NodeId>,
         parts: &StoredParts,
         written: u64,
     ) -> FuturesUnordered<impl Future<Output = Option<FetchedParts>>> {
@@ -134,7 +138,7 @@ impl ReplicaRepair {
                 copies.into_iter().map(with_bytes).collect()
             }
         };
-        self.peers().into_iter().map(ask).collect()
+        peers.into_iter().map(ask).collect()
     }
 
     async fn restore(
@@ -145,7 +149,9 @@ impl ReplicaRepair {
         // By position. A page is lost unless some peer may yet have it.
         let mut open: BTreeMap<usize, DamageState> =
             (0..damaged.pages.len()).map(|position| (position, DamageState::Lost)).collect();
-        let mut answers = self.fetch(&damaged.parts, damaged.written);
+        let (running, down) = self.peers();
+        slice.has_skipped_peers |= !down.is_empty();
+        let mut answers = self.fetch(running, &damaged.parts, damaged.written);
         while !open.is_empty()
             && let Some(answer) = answers.next().await
         {
@@ -236,7 +242,8 @@ impl ReplicaRepair {
 
     async fn fetch_record(&self, epoch: u64, seq: u64) -> Option<Bytes> {
         let record = StoredParts::Record { epoch, seq };
-        let mut answers = self.fetch(&record, 0);
+        let (running, _) = self.peers();
+        let mut answers = self.fetch(running, &record, 0);
         while let Some(answer) = answers.next().await {
             if let Some((PartCopy::Found { .. }, body)) = answer.unwrap_or_default().pop() {
                 return Some(body);

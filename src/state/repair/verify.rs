@@ -19,7 +19,7 @@ use super::service::RepairService;
 /// The time for one request. A slice may wait for a checkpoint, and fetch many copies.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a replica may reject requests, which is longer than a failover takes.
-const PATIENCE: Duration = Duration::from_secs(15);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How often digests are requested. A replica has none while it replays, or lacks a chunk.
 const DIGEST_ATTEMPTS: usize = 3;
@@ -110,14 +110,14 @@ impl RepairService {
         let mut result = ShardVerification::default();
         let mut next = Some(VerifyPosition::Start);
         while let Some(from) = next {
-            let slice = match self.ask_patiently(node, RepairRequest::Verify { shard, from }).await
-            {
-                Ok(RepairResponse::Verified(slice)) => slice,
-                other => {
-                    result.problems.push(other.err().unwrap_or(VerifyError::NoReply(node)));
-                    return result;
-                }
-            };
+            let slice =
+                match self.ask_with_retries(node, RepairRequest::Verify { shard, from }).await {
+                    Ok(RepairResponse::Verified(slice)) => slice,
+                    other => {
+                        result.problems.push(other.err().unwrap_or(VerifyError::NoReply(node)));
+                        return result;
+                    }
+                };
             on_progress(slice.bytes);
             result.bytes += slice.bytes;
             result.repaired += slice.repaired;
@@ -142,7 +142,7 @@ impl RepairService {
     }
 
     async fn wait_in_sync(&self, shard: ShardId, targets: &[NodeId]) -> Result<(), VerifyError> {
-        let deadline = clock::now() + PATIENCE;
+        let deadline = clock::now() + RETRY_TIMEOUT;
         loop {
             let entry = self.ports.consensus.shard(shard).ok_or(VerifyError::NotCreated(shard))?;
             let is_behind =
@@ -172,7 +172,7 @@ impl RepairService {
         let mut outvoted = Vec::new();
         for (node, _) in digests.iter().filter(|(_, digest)| digest != majority) {
             tracing::error!(%shard, %node, "a replica differs from the others; rebuilding it");
-            self.ask_patiently(*node, RepairRequest::Outvoted { shard, seq }).await?;
+            self.ask_with_retries(*node, RepairRequest::Outvoted { shard, seq }).await?;
             outvoted.push(*node);
         }
         Ok(outvoted)
@@ -184,13 +184,14 @@ impl RepairService {
         shard: ShardId,
     ) -> Result<(u64, Vec<(NodeId, u128)>), VerifyError> {
         let entry = self.ports.consensus.shard(shard).ok_or(VerifyError::NotCreated(shard))?;
-        let started = self.ask_patiently(entry.owner, RepairRequest::StartDigest { shard }).await?;
+        let started =
+            self.ask_with_retries(entry.owner, RepairRequest::StartDigest { shard }).await?;
         let RepairResponse::DigestRecord(seq) = started else {
             return Err(VerifyError::NoReply(entry.owner));
         };
         let mut digests = Vec::new();
         for node in &entry.in_sync {
-            match self.ask_patiently(*node, RepairRequest::Digest { shard, seq }).await? {
+            match self.ask_with_retries(*node, RepairRequest::Digest { shard, seq }).await? {
                 RepairResponse::Digest(Some(digest)) => digests.push((*node, digest)),
                 _ => return Err(VerifyError::NoDigest(*node)),
             }
@@ -199,12 +200,12 @@ impl RepairService {
     }
 
     /// Repeats a request while its replica is catching up.
-    async fn ask_patiently(
+    async fn ask_with_retries(
         &self,
         node: NodeId,
         request: RepairRequest,
     ) -> Result<RepairResponse, VerifyError> {
-        let deadline = clock::now() + PATIENCE;
+        let deadline = clock::now() + RETRY_TIMEOUT;
         loop {
             if self.ports.consensus.session_of(node).is_none() {
                 return Err(VerifyError::Down(node));

@@ -20,7 +20,7 @@ use crate::global::StateError;
 
 /// A replica that has failed many times is retried after 160 s.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(400);
-const PATIENCE: Duration = Duration::from_secs(30);
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The clients keep running for this long, so that the cluster recovers under load.
 const LOAD_DURATION: Duration = Duration::from_secs(5);
@@ -134,7 +134,9 @@ impl SimWorld {
             let may_be_lost = self.may_be_lost.contains(&StoredItem::Value(key.clone()));
             for op in [ModelOp::Read, ModelOp::ReadElements] {
                 match self.perform(node, &key, op).await {
-                    Err(StateError::Rejected(OpRejection::Damaged(reason))) if may_be_lost => {
+                    Err(StateError::Rejected(OpRejection::Damaged { reason, .. }))
+                        if may_be_lost =>
+                    {
                         assert!(
                             reason.contains(&key.to_string()),
                             "`{reason}` does not name {key}"
@@ -147,7 +149,7 @@ impl SimWorld {
         }
         let calls: Vec<_> = self.workload.state.lock().rows.keys().copied().collect();
         for call in calls {
-            let checked = self.workload.check_call(&node.client, call, PATIENCE).await;
+            let checked = self.workload.check_call(&node.client, call, OPERATION_TIMEOUT).await;
             checked.map_err(|error| violation!("{call} is unreadable: {error}"))?;
         }
         Ok(())
@@ -176,6 +178,9 @@ impl SimWorld {
         key: &StateKey,
         op: ModelOp,
     ) -> Result<(), StateError> {
-        self.workload.perform(&node.client, &destination(key, PATIENCE), op).await.map(drop)
+        self.workload
+            .perform(&node.client, &destination(key, OPERATION_TIMEOUT), op)
+            .await
+            .map(drop)
     }
 }

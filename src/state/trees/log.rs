@@ -192,7 +192,9 @@ pub(super) fn to_file_error(error: &StateError) -> FileError {
         StateError::Rejected(OpRejection::Missing) => FileError::NotFound,
         StateError::Rejected(OpRejection::TooBig(_)) => FileError::Quota,
         StateError::Rejected(OpRejection::NoSpace) => FileError::NoSpace,
-        StateError::Rejected(OpRejection::Damaged(_)) => FileError::Damaged,
+        StateError::Rejected(OpRejection::Damaged { is_final, .. }) => {
+            FileError::Damaged { is_final: *is_final }
+        }
         error => {
             tracing::debug!(%error, "the storage of a file tree is unavailable");
             FileError::Unavailable

@@ -293,13 +293,18 @@ pub fn read_unless_damaged(
 }
 
 /// The rejection of an operation that needs a part of which no running replica has a copy.
-pub fn lost_item(item: &StoredItem) -> OpRejection {
+pub fn lost_item(item: &StoredItem, is_final: bool) -> OpRejection {
     let remedy = match item {
         StoredItem::Value(_) => "replace it, delete it or restore it from a backup",
         StoredItem::Call(_) => "submit it again",
     };
-    OpRejection::Damaged(format!(
-        "{item} is damaged, and no running node has an intact copy; start any nodes that are down, \
-         or {remedy}"
-    ))
+    let reason = if is_final {
+        format!("{item} is damaged, and no node has an intact copy; {remedy}")
+    } else {
+        format!(
+            "{item} is damaged, and no running node has an intact copy; start any nodes that are \
+             down, or {remedy}"
+        )
+    };
+    OpRejection::Damaged { reason, is_final }
 }

@@ -407,7 +407,7 @@ impl ShardValues {
     /// Rejects a change to a part of a value that is known to be unreadable.
     fn check_not_lost(&self, candidate: &CandidateWrite<'_>) -> Result<(), OpRejection> {
         if candidate.projected.value.is_some() && self.damage.is_lost(candidate.key) {
-            return Err(lost_item(&StoredItem::Value(candidate.key.clone())));
+            return Err(lost_item(&StoredItem::Value(candidate.key.clone()), false));
         }
         Ok(())
     }

@@ -119,11 +119,16 @@ fn damage_on_running_killed_and_stopped_nodes_is_repaired() {
     assert!(result.intact && result.repaired == 0, "{result:?}");
 }
 
-/// Flips a bit at this distance from the start of a [`content`], in the file that stores it.
 fn damage_content(cluster: &Processes, name: &str, distance: usize) {
+    damage_content_on(cluster, 1, name, distance);
+}
+
+/// Flips a bit at this distance from the start of a [`content`], in the file that stores it.
+fn damage_content_on(cluster: &Processes, node: usize, name: &str, distance: usize) {
+    let dir = cluster.dir().join(format!("n{node}/state/values"));
     let start = content(name, 64);
     let (path, at) = wait_for("the content is in a file", WAIT_TIMEOUT, || {
-        files(&cluster.dir().join("n1/state/values"), &|_| true).into_iter().find_map(|path| {
+        files(&dir, &|_| true).into_iter().find_map(|path| {
             let bytes = std::fs::read(&path).ok()?;
             let at = bytes.windows(start.len()).position(|window| window == start)?;
             (at + distance < bytes.len()).then_some((path, at))
@@ -222,4 +227,27 @@ fn a_file_that_is_damaged_in_the_log_of_its_tree_does_not_stop_compaction() {
     assert_reads(&cluster, 1, "/v1/files/alice/after", &neighbour);
     store(&cluster, "/v1/files/alice/broken", b"replaced");
     assert_reads(&cluster, 1, "/v1/files/alice/broken", b"replaced");
+}
+
+#[test]
+fn compaction_waits_for_a_node_that_may_have_the_only_intact_copy() {
+    let cluster = Processes::up(3);
+    wait_in_sync(&cluster);
+    let bytes = content("broken", LEN);
+    store(&cluster, "/v1/files/alice/broken", &bytes);
+    cluster.kill(3);
+    for node in [1, 2] {
+        damage_content_on(&cluster, node, "broken", LEN / 2);
+    }
+    wait_for("a compaction finds the damage, and stops the writes", WAIT_TIMEOUT, || {
+        let response = cluster.request(1, "PUT /v1/files/alice/garbage", &content("garbage", LEN));
+        response.text().contains("is damaged").then_some(())
+    });
+
+    cluster.restart();
+    wait_in_sync(&cluster);
+    store(&cluster, "/v1/files/alice/later", b"later");
+    for node in 1..=3 {
+        assert_reads(&cluster, node, "/v1/files/alice/broken", &bytes);
+    }
 }

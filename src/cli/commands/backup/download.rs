@@ -102,8 +102,8 @@ pub fn download(
             }
         };
         let failing_for = first_failure.get_or_insert_with(Instant::now).elapsed();
-        let is_patient = is_transient && attempts < MAX_ATTEMPTS && failing_for < RETRY_PERIOD;
-        if addresses == 1 || (attempts >= addresses && !is_patient) {
+        let may_retry = is_transient && attempts < MAX_ATTEMPTS && failing_for < RETRY_PERIOD;
+        if addresses == 1 || (attempts >= addresses && !may_retry) {
             return Err(if is_transient { error.with_note("try again") } else { error });
         }
         if !output.can_restart() {
