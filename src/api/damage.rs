@@ -33,7 +33,7 @@ pub struct DamagedItemView {
     pub kind: DamagedKind,
     /// Its name, whose form depends on the kind.
     pub name: String,
-    /// The nodes on which it is damaged.
+    /// The nodes on which it is damaged. None is listed for file data that they no longer store.
     pub nodes: Vec<String>,
 }
 
@@ -62,7 +62,8 @@ impl std::fmt::Display for DamagedItemView {
             DamagedKind::Call => "durable call",
             DamagedKind::Internal => "internal value",
         };
-        let nodes = self.nodes.join(", ");
+        let nodes =
+            if self.nodes.is_empty() { "all nodes".to_owned() } else { self.nodes.join(", ") };
         write!(f, "{kind} {} is damaged on {}", self.name.escape_debug(), nodes.escape_debug())
     }
 }

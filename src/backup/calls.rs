@@ -40,7 +40,13 @@ pub async fn list(
 
 /// Schedules come first: one that fires in the meantime is then due again in the restored cluster,
 /// where the id of its call prevents a duplicate. In the other order, the call would be lost.
-pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), BackupError> {
+///
+/// Returns the calls that are damaged, because release 0.4 does not accept their names in this section.
+pub async fn export(
+    handles: &NodeHandles,
+    sink: &mut RecordSink,
+) -> Result<Vec<MissingItem>, BackupError> {
+    let mut damaged = Vec::new();
     for schedules in [true, false] {
         let mut after = None;
         loop {
@@ -52,14 +58,14 @@ pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), 
                 bytes += row.spec_len + row.outcome_len;
                 group.push(row);
                 if group.len() == CONCURRENT_READS || bytes >= MAX_READ_BYTES {
-                    export_group(handles, std::mem::take(&mut group), sink).await?;
+                    damaged.extend(export_group(handles, std::mem::take(&mut group), sink).await?);
                     bytes = 0;
                 }
             }
-            export_group(handles, group, sink).await?;
+            damaged.extend(export_group(handles, group, sink).await?);
         }
     }
-    Ok(())
+    Ok(damaged)
 }
 
 /// Reads a call, unless it has been deleted. The inner error means that it is damaged.
@@ -78,11 +84,13 @@ async fn read_call(
     }
 }
 
+/// Returns the calls that are damaged.
 async fn export_group(
     handles: &NodeHandles,
     rows: Vec<CallRow>,
     sink: &mut RecordSink,
-) -> Result<(), BackupError> {
+) -> Result<Vec<MissingItem>, BackupError> {
+    let mut damaged = Vec::new();
     let mut reads = Vec::new();
     for row in &rows {
         reads.push(outlast_outage(handles, move || read_call(handles, row)));
@@ -92,7 +100,7 @@ async fn export_group(
             Ok(Some(call)) if !wakes_actor(&call) => call,
             Ok(_) => continue,
             Err(item) => {
-                sink.push_missing(item).await?;
+                damaged.push(item);
                 continue;
             }
         };
@@ -104,7 +112,7 @@ async fn export_group(
             }
         }
     }
-    Ok(())
+    Ok(damaged)
 }
 
 /// A restore creates these calls from the actors. Duplicates could exceed the limit on calls.
@@ -119,16 +127,10 @@ pub async fn restore(
     source: &mut RecordSource,
 ) -> Result<Vec<String>, BackupError> {
     let mut pool = WritePool::new(handles);
-    let mut missing = Vec::new();
     let (mut retried, mut failed, mut jobs, mut unpinned) = (0, 0, 0, 0);
     while let Some(entry) = source.next_in_section().await? {
-        let record = match entry.record {
-            BackupRecord::Call(record) => record,
-            BackupRecord::Missing(item) => {
-                missing.push(item.to_string());
-                continue;
-            }
-            _ => return Err(BackupError::MisplacedRecord),
+        let BackupRecord::Call(record) = entry.record else {
+            return Err(BackupError::MisplacedRecord);
         };
         let input = read_payload(source, record.input_len).await?;
         let output = read_payload(source, record.output_len).await?;
@@ -164,8 +166,7 @@ pub async fn restore(
         ),
     ];
     let warnings = warnings.into_iter().filter(|(count, ..)| *count > 0);
-    let warnings = warnings.map(|(count, what, event)| format!("{} {event}", counted(count, what)));
-    Ok(warnings.chain(missing).collect())
+    Ok(warnings.map(|(count, what, event)| format!("{} {event}", counted(count, what))).collect())
 }
 
 /// Removes the nodes that this cluster does not have. Returns whether there were any.

@@ -65,12 +65,13 @@ async fn write_sections(handles: &NodeHandles, sink: &mut RecordSink) -> Result<
         return Err(BackupError::Restoring(marker.backup.clone()));
     }
     let mut versions = functions::ExportedVersions::new();
+    let mut damaged_calls = Vec::new();
     for section in BackupSection::BACKUP_ORDER {
         sink.push(BackupRecord::Section(section), &[]).await?;
         sink.flush().await?;
         shared::catch_up(handles).await?;
         match section {
-            BackupSection::Calls => calls::export(handles, sink).await?,
+            BackupSection::Calls => damaged_calls = calls::export(handles, sink).await?,
             BackupSection::Users => users::export(handles, sink).await?,
             BackupSection::Functions => versions = functions::export(handles, sink).await?,
             BackupSection::Data => {
@@ -78,6 +79,9 @@ async fn write_sections(handles: &NodeHandles, sink: &mut RecordSink) -> Result<
                 actors::export(handles, &std::mem::take(&mut versions), sink).await?;
                 export_values::export(handles, sink).await?;
                 export_files::export(handles, sink).await?;
+                for call in damaged_calls.drain(..) {
+                    sink.push_missing(call).await?;
+                }
             }
         }
         sink.push(BackupRecord::SectionEnd, &[]).await?;

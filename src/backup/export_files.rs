@@ -38,7 +38,7 @@ pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), 
     for user in tree_owners(handles).await? {
         let pin = || async {
             match handles.files.user_tree(&user).pin(PIN_LEASE).await {
-                Err(FileError::Damaged { .. }) => Ok(None),
+                Err(FileError::Damaged | FileError::Irreparable) => Ok(None),
                 pinned => pinned.map(Some).map_err(|error| file_error(&user, error)),
             }
         };
@@ -130,7 +130,9 @@ fn missing_file(
         PinnedReadError::Lost => {
             return Ok(MissingItem { what, reason: error.to_string(), blob: None });
         }
-        PinnedReadError::File(FileError::Damaged { .. }) => return Ok(MissingItem::damaged(what)),
+        PinnedReadError::File(FileError::Damaged | FileError::Irreparable) => {
+            return Ok(MissingItem::damaged(what));
+        }
         PinnedReadError::File(_) => "try again",
         PinnedReadError::NotRetained
             if handles.consensus.cluster_version().allows(PROTOCOL_0_4) =>

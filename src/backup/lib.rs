@@ -37,3 +37,4 @@ pub use export::export;
 pub use marker::{abandon_restore, is_restoring, restore_status};
 pub use restore::restore;
 pub use restore_watch::RestoreWatch;
+pub use shared::tree_owners;

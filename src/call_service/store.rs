@@ -48,8 +48,8 @@ fn call_store_error(error: StateError) -> CallStoreError {
     match error {
         StateError::Rejected(OpRejection::TooBig(reason)) => CallStoreError::Full(reason),
         StateError::Rejected(OpRejection::NoSpace) => CallStoreError::DiskFull,
-        StateError::Rejected(OpRejection::Damaged { reason, .. }) => {
-            CallStoreError::Damaged(reason)
+        StateError::Rejected(OpRejection::Damaged { reason, is_final }) => {
+            CallStoreError::Damaged { reason, is_final }
         }
         error => CallStoreError::Unavailable(error.to_string()),
     }

@@ -43,8 +43,11 @@ pub enum FileError {
     /// The entry is in one of a function's layers.
     #[error("read-only file system")]
     ReadOnly,
-    /// Stored data fails its checksum on every running replica. It is never the result of a logged
-    /// change. Unless it is final, a replica that is down may have an intact copy.
+    /// Stored data fails its checksum on every running replica, but a node that is down may have a copy.
+    /// This and the next are never the result of a logged change.
     #[error("the stored data is damaged, and no running node has an intact copy")]
-    Damaged { is_final: bool },
+    Damaged,
+    /// Stored data fails its checksum on every replica.
+    #[error("the stored data is damaged, and no node has an intact copy")]
+    Irreparable,
 }

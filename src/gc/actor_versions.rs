@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 use std::time::Instant;
 
-use faasm_actor_store::VersionWitnesses;
+use faasm_actor_store::{ActorStoreError, VersionWitnesses};
 use faasm_consensus::is_pinned_by_actors;
 use faasm_wire::consensus::ConsensusCommand;
 use faasm_wire::function::VersionRelease;
@@ -55,7 +55,12 @@ impl Collector {
         }
         consensus.wait_applied_everywhere(replaced_at, Instant::now() + STEP_TIMEOUT).await?;
         for (function, versions) in functions {
-            for entry in actors.unused_versions(&function, versions, witnesses).await? {
+            let unused = match actors.unused_versions(&function, versions, witnesses).await {
+                // That actor may run any of them, so all are kept.
+                Err(ActorStoreError::Damaged(..)) => continue,
+                unused => unused?,
+            };
+            for entry in unused {
                 let (user, name) = (function.user.to_string(), function.name.to_string());
                 let release = Box::new(VersionRelease { user, name, index: entry.version });
                 let command = ConsensusCommand::ReleaseVersion(release);

@@ -101,7 +101,7 @@ fn persist_error(error: FileError) -> CallError {
     let code = match error {
         FileError::Quota => Errno::Quota,
         FileError::NoSpace => Errno::Full,
-        FileError::Damaged { .. } => Errno::Io,
+        FileError::Damaged | FileError::Irreparable => Errno::Io,
         FileError::Unavailable | FileError::LockLost => Errno::Unavailable,
         _ => Errno::Failed,
     };

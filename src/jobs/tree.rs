@@ -135,8 +135,8 @@ fn store_error(error: FileError) -> CallError {
     let code = match error {
         FileError::Quota => Errno::Quota,
         FileError::NoSpace => Errno::Full,
-        FileError::Damaged { .. } => Errno::Io,
-        FileError::Unavailable => Errno::Unavailable,
+        FileError::Irreparable => Errno::Io,
+        FileError::Unavailable | FileError::Damaged => Errno::Unavailable,
         _ => Errno::Inval,
     };
     CallError::new(code, format!("failed to store the job's files: {error}"))

@@ -104,8 +104,7 @@ async fn adopt(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
         return Ok(());
     }
     let (stored_spec, input) = match rows.read_encoded_spec(row).await {
-        // A failed call keeps its input, so it can be retried if an intact replica returns.
-        Err(error @ CallStoreError::Damaged(_)) if row.schedule.is_empty() => {
+        Err(error @ CallStoreError::Damaged { is_final: true, .. }) if row.schedule.is_empty() => {
             fence_on_all_nodes(invoker, row).await?;
             invoker.records.fail_row(row, error.into()).await?;
             return Ok(());

@@ -36,9 +36,10 @@ pub enum CallStoreError {
     Full(String),
     #[error("the cluster's disks are full")]
     DiskFull,
-    /// No running node has an intact copy of a part of the call that this text names.
-    #[error("{0}")]
-    Damaged(String),
+    /// No running node has an intact copy of a part of the call that `reason` names. Unless this is
+    /// final, a node that is down may have one.
+    #[error("{reason}")]
+    Damaged { reason: String, is_final: bool },
 }
 
 impl From<CallStoreError> for CallError {
@@ -50,7 +51,7 @@ impl From<CallStoreError> for CallError {
             }
             CallStoreError::Full(reason) => Self::new(Errno::Quota, reason),
             CallStoreError::DiskFull => Self::new(Errno::Full, error.to_string()),
-            CallStoreError::Damaged(reason) => Self::new(Errno::Io, reason),
+            CallStoreError::Damaged { reason, .. } => Self::new(Errno::Io, reason),
         }
     }
 }

@@ -46,7 +46,13 @@ impl TreeCheckpointError {
     pub fn is_transient(&self) -> bool {
         match self {
             Self::Start(it) | Self::Inputs(it) | Self::Capture(it) | Self::Restore(it) => {
-                matches!(it, FileError::Unavailable | FileError::NoSpace | FileError::Quota)
+                matches!(
+                    it,
+                    FileError::Damaged
+                        | FileError::Unavailable
+                        | FileError::NoSpace
+                        | FileError::Quota
+                )
             }
             Self::Corrupt(_) => false,
         }

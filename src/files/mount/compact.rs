@@ -4,7 +4,7 @@
 //!
 //! Damaged data does not stop a compaction. In a piece, it stays where it is. In the log, it is
 //! replaced by [`PieceId::DAMAGED`], so that reading that part of its file continues to fail. While a
-//! replica of the log is down, the compaction fails instead, because that one may be intact.
+//! node is down, the compaction fails instead, because that node may have an intact copy.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -108,7 +108,7 @@ impl TreeMount {
         let _guard = self.compacting.lock().await;
         // Other errors would be mistaken for the result of the caller's change.
         self.take_over().await.map_err(|error| match error {
-            FileError::NoSpace | FileError::Damaged { .. } => error,
+            FileError::NoSpace | FileError::Damaged | FileError::Irreparable => error,
             _ => FileError::Unavailable,
         })
     }
@@ -183,7 +183,7 @@ impl TreeMount {
             let mut data = vec![0; size as usize];
             let parts = group.iter().map(|(_, at, extent)| (*at as usize, *extent)).collect();
             let is_present = match self.gather(parts, log, &mut data).await {
-                Err(FileError::Damaged { .. }) => {
+                Err(FileError::Damaged | FileError::Irreparable) => {
                     self.gather_intact(tree, log, &mut group, &mut data).await?
                 }
                 gathered => gathered?,
@@ -206,6 +206,12 @@ impl TreeMount {
         Ok(())
     }
 
+    /// Whether a compaction has replaced damaged data that a file still lacks.
+    pub async fn has_lost_data(&self) -> Result<bool, FileError> {
+        self.refresh().await?;
+        Ok(self.state.lock().replay.tree.usage().uses(PieceId::DAMAGED))
+    }
+
     /// Reads the extents of a pack one by one, and leaves the damaged ones out of `group` and
     /// `data`. Returns false if an extent has been deleted.
     async fn gather_intact(
@@ -224,10 +230,10 @@ impl TreeMount {
                     size += extent.len as usize;
                 }
                 (Ok(false), _) => return Ok(false),
-                (Err(FileError::Damaged { .. }), ByteSource::Piece(piece, _)) => {
+                (Err(FileError::Damaged | FileError::Irreparable), ByteSource::Piece(piece, _)) => {
                     self.damaged_pieces.lock().insert(piece);
                 }
-                (Err(FileError::Damaged { is_final: true }), ByteSource::Log(_)) => {
+                (Err(FileError::Irreparable), ByteSource::Log(_)) => {
                     tracing::error!(
                         inode = ?file,
                         offset = extent.off,

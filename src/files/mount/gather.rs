@@ -62,7 +62,7 @@ impl TreeMount {
         buffer: &mut [u8],
     ) -> Result<bool, FileError> {
         match self.fetch_exact(run.source, log, buffer).await {
-            Err(FileError::Damaged { .. }) if run.parts.len() > 1 => {}
+            Err(FileError::Damaged | FileError::Irreparable) if run.parts.len() > 1 => {}
             result => return result,
         }
         for (_, extent) in &run.parts {
@@ -109,7 +109,7 @@ impl TreeMount {
             ByteSource::Log(at) => {
                 store.read(log, at.checked_sub(log).ok_or(FileError::NotFound)?, max).await
             }
-            ByteSource::Piece(PieceId::DAMAGED, _) => Err(FileError::Damaged { is_final: true }),
+            ByteSource::Piece(PieceId::DAMAGED, _) => Err(FileError::Irreparable),
             ByteSource::Piece(piece, at) => self.read_piece(store.as_ref(), (piece, at), max).await,
         }
     }
@@ -130,7 +130,7 @@ impl TreeMount {
         };
         let bytes = match self.fetch_from(source, log, max).await {
             // The damage may be in the data of another file.
-            Err(FileError::Damaged { .. }) if max > len => {
+            Err(FileError::Damaged | FileError::Irreparable) if max > len => {
                 self.fetch_from(source, log, len).await?
             }
             fetched => fetched?,

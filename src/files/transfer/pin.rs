@@ -60,7 +60,12 @@ impl TreeMount {
         let is_stored = match store.change_pin(id, TreePinChange::Acquire { lease }).await {
             Ok(()) => true,
             // A primary of protocol version 12 applies the quota to pins.
-            Err(error @ (FileError::NoSpace | FileError::Quota | FileError::Damaged { .. })) => {
+            Err(
+                error @ (FileError::NoSpace
+                | FileError::Quota
+                | FileError::Damaged
+                | FileError::Irreparable),
+            ) => {
                 tracing::warn!(%error, "failed to pin a file tree; reading it without a pin");
                 false
             }

@@ -7,13 +7,16 @@ use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::response::IntoResponse;
-use faasm_api::damage::{DamageView, DamagedItemView, VerificationView, VerifyProblemView};
-use faasm_state::State;
+use faasm_api::damage::{
+    DamageView, DamagedItemView, DamagedKind, VerificationView, VerifyProblemView,
+};
+use faasm_files::FileError;
+use faasm_handles::NodeHandles;
 use faasm_state::repair::ShardVerification;
+use faasm_types::id::Name;
 use faasm_wire::state::shards::{SHARDS, ShardId};
-use futures_util::stream;
+use futures_util::{FutureExt, stream};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
-use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
 use crate::input::extract::EmptyQuery;
@@ -43,10 +46,10 @@ pub async fn list(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
 /// result, each as a line of JSON. Closing the connection stops the verification.
 pub async fn verify(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
     let verification = Verification {
-        state: gateway.handles.state.clone(),
-        runtime: gateway.handles.net.runtime().clone(),
+        handles: gateway.handles.clone(),
         running: JoinSet::new(),
         next_shard: 0,
+        has_started_files: false,
         bytes: Arc::default(),
         view: VerificationView::default(),
     };
@@ -61,12 +64,32 @@ pub async fn verify(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
     Ok((headers, Body::from_stream(lines)).into_response())
 }
 
+enum Finding {
+    Shard(ShardId, ShardVerification),
+    /// The users whose files lack data, which the intact replicas of their trees cannot show.
+    Files(Result<Vec<Name>, String>),
+}
+
+async fn users_with_lost_files(handles: NodeHandles) -> Result<Vec<Name>, String> {
+    let owners = faasm_backup::tree_owners(&handles).await;
+    let mut found = Vec::new();
+    for user in owners.map_err(|error| format!("failed to list the file trees: {error}"))? {
+        match handles.files.user_tree(&user).has_lost_data().await {
+            Ok(true) => found.push(user),
+            // The shards have reported such damage.
+            Ok(false) | Err(FileError::Damaged | FileError::Irreparable) => {}
+            Err(error) => return Err(format!("failed to read the file tree of {user}: {error}")),
+        }
+    }
+    Ok(found)
+}
+
 /// A verification of all shards. Dropping it aborts its tasks.
 struct Verification {
-    state: State,
-    runtime: Handle,
-    running: JoinSet<(ShardId, ShardVerification)>,
+    handles: NodeHandles,
+    running: JoinSet<Finding>,
     next_shard: u16,
+    has_started_files: bool,
     /// Includes the shards that are in progress.
     bytes: Arc<AtomicU64>,
     view: VerificationView,
@@ -83,8 +106,16 @@ impl Verification {
             let joined = tokio::time::timeout_at(deadline, self.running.join_next()).await;
             self.view.bytes = self.bytes.load(Ordering::Relaxed);
             match joined {
-                Ok(Some(Ok((shard, result)))) => self.add(shard, &result),
+                Ok(Some(Ok(Finding::Shard(shard, result)))) => self.add(shard, &result),
+                Ok(Some(Ok(Finding::Files(Ok(users))))) => self.add_lost_files(&users),
+                Ok(Some(Ok(Finding::Files(Err(reason))))) => self.add_problem(reason, None),
                 Ok(Some(Err(error))) => self.add_problem(format!("internal error: {error}"), None),
+                // An unavailable shard would only delay the result, which is negative anyway.
+                Ok(None) if !self.has_started_files && self.view.problems.is_empty() => {
+                    self.has_started_files = true;
+                    let search = users_with_lost_files(self.handles.clone()).map(Finding::Files);
+                    self.running.spawn_on(search, self.handles.net.runtime());
+                }
                 Ok(None) => {
                     let view = std::mem::take(&mut self.view);
                     let intact = view.damaged.is_empty() && view.problems.is_empty();
@@ -104,13 +135,13 @@ impl Verification {
     fn start_next_shard(&mut self) {
         let shard = ShardId(self.next_shard);
         self.next_shard += 1;
-        let state = self.state.clone();
+        let state = self.handles.state.clone();
         let bytes = self.bytes.clone();
         let verify = async move {
             let on_progress = |count: u64| _ = bytes.fetch_add(count, Ordering::Relaxed);
-            (shard, state.verify_shard(shard, &on_progress).await)
+            Finding::Shard(shard, state.verify_shard(shard, &on_progress).await)
         };
-        self.running.spawn_on(verify, &self.runtime);
+        self.running.spawn_on(verify, self.handles.net.runtime());
     }
 
     fn add(&mut self, shard: ShardId, result: &ShardVerification) {
@@ -129,6 +160,15 @@ impl Verification {
             let item = DamagedItemView::new(item, nodes);
             if !self.view.damaged.contains(&item) {
                 self.view.damaged.push(item);
+            }
+        }
+    }
+
+    fn add_lost_files(&mut self, users: &[Name]) {
+        for user in users {
+            let (kind, name) = (DamagedKind::FileData, user.to_string());
+            if !self.view.damaged.iter().any(|it| it.kind == kind && it.name == name) {
+                self.view.damaged.push(DamagedItemView { kind, name, nodes: Vec::new() });
             }
         }
     }

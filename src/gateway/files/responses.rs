@@ -104,7 +104,7 @@ pub fn api_error(error: FileError, path: &FilePath) -> ApiError {
         ),
         FileError::Invalid | FileError::Loop => with_hint(Errno::Inval, ""),
         FileError::Outside | FileError::Denied | FileError::ReadOnly => with_hint(Errno::Perm, ""),
-        FileError::Damaged { .. } => with_hint(
+        FileError::Damaged | FileError::Irreparable => with_hint(
             Errno::Io,
             "; start any nodes that are down, or replace the file, delete it or restore it from a \
              backup",

@@ -30,7 +30,7 @@ pub fn setup_error(action: &str, error: FileError) -> CallError {
     let code = match error {
         FileError::Unavailable => Errno::Unavailable,
         FileError::NoSpace => Errno::NoMem,
-        FileError::Damaged { .. } => Errno::Io,
+        FileError::Damaged | FileError::Irreparable => Errno::Io,
         _ => Errno::Failed,
     };
     CallError::new(code, format!("failed to {action}: {error}"))

@@ -51,7 +51,7 @@ fn version_or_error(version: Result<u64, FileError>) -> i64 {
         Err(FileError::NoSpace) => Errno::NoMem,
         Err(FileError::TooLarge) => Errno::TooBig,
         Err(FileError::Unavailable | FileError::LockLost) => Errno::Unavailable,
-        Err(FileError::Damaged { .. }) => Errno::Io,
+        Err(FileError::Damaged | FileError::Irreparable) => Errno::Io,
         Err(_) => Errno::Inval,
     };
     i64::from(error.code())

@@ -159,7 +159,8 @@ fn class_of(reason: FileError) -> i32 {
         FileError::TooLarge
         | FileError::Unavailable
         | FileError::LockLost
-        | FileError::Damaged { .. } => c::MPI_ERR_IO,
+        | FileError::Damaged
+        | FileError::Irreparable => c::MPI_ERR_IO,
     }
 }
 

@@ -192,9 +192,8 @@ pub(super) fn to_file_error(error: &StateError) -> FileError {
         StateError::Rejected(OpRejection::Missing) => FileError::NotFound,
         StateError::Rejected(OpRejection::TooBig(_)) => FileError::Quota,
         StateError::Rejected(OpRejection::NoSpace) => FileError::NoSpace,
-        StateError::Rejected(OpRejection::Damaged { is_final, .. }) => {
-            FileError::Damaged { is_final: *is_final }
-        }
+        StateError::Rejected(OpRejection::Damaged { is_final: true, .. }) => FileError::Irreparable,
+        StateError::Rejected(OpRejection::Damaged { .. }) => FileError::Damaged,
         error => {
             tracing::debug!(%error, "the storage of a file tree is unavailable");
             FileError::Unavailable

@@ -17,6 +17,10 @@ use crate::procedures::writers::{Acknowledgements, Writers, check_writes};
 const PAUSE: Duration = Duration::from_secs(3);
 /// A backup has no compiled code, and a node compiles at a low priority.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(300);
+/// The exit code of a backup that lacks data, which no fault of this test may cause.
+const INCOMPLETE: i32 = 119;
+/// Ends the test if the quorum never returns.
+const MAX_FIRST_FAILURES: usize = 20;
 const FILES: [&str; 3] = ["backup", "--key-file", "backup.key"];
 
 pub struct Backup {
@@ -49,7 +53,9 @@ pub fn take(
             let error = String::from_utf8_lossy(&output.stderr).trim_end().to_owned();
             println!("  a backup has failed ({}): {error}", output.status);
             assert!(!quorum.has_held_since(started), "a backup has failed despite a quorum");
+            assert_ne!(output.status.code(), Some(INCOMPLETE), "a backup lacks data");
             failures += 1;
+            assert!(last.is_some() || failures < MAX_FIRST_FAILURES, "no backup has succeeded");
         }
         std::thread::sleep(PAUSE);
     }

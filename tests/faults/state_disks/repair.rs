@@ -225,8 +225,10 @@ fn a_file_that_is_damaged_in_the_log_of_its_tree_does_not_stop_compaction() {
     assert_damaged(&cluster, "/v1/files/alice/broken", "alice/broken");
     assert_reads(&cluster, 1, "/v1/files/alice/before", &neighbour);
     assert_reads(&cluster, 1, "/v1/files/alice/after", &neighbour);
+    assert_names(&cluster.faasm(&["shards", "verify"]), INCOMPLETE, &["files of alice"]);
     store(&cluster, "/v1/files/alice/broken", b"replaced");
     assert_reads(&cluster, 1, "/v1/files/alice/broken", b"replaced");
+    cluster.run_ok(&["shards", "verify"]);
 }
 
 #[test]

@@ -83,7 +83,11 @@ fn describe(result: &VerificationView) -> String {
     lines.extend(result.damaged.iter().map(|item| format!("  {item}")));
     for VerifyProblemView { reason, shards } in &result.problems {
         let reason = reason.replace(char::is_control, " ");
-        lines.push(format!("  not verified: {reason} (shards {})", format_shards(shards)));
+        lines.push(if shards.is_empty() {
+            format!("  not verified: {reason}")
+        } else {
+            format!("  not verified: {reason} (shards {})", format_shards(shards))
+        });
     }
     if result.intact {
         lines.push("All replicas are intact".to_owned());

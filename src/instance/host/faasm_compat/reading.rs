@@ -100,7 +100,7 @@ pub fn abort_on_file(import: &str, subject: &str, error: FileError) -> wasmtime:
         FileError::NotFound => Errno::NoEnt,
         FileError::Quota => Errno::Quota,
         FileError::NoSpace => Errno::NoMem,
-        FileError::Damaged { .. } => Errno::Io,
+        FileError::Damaged | FileError::Irreparable => Errno::Io,
         FileError::TooLarge => Errno::TooBig,
         FileError::LockLost => Errno::LockLost,
         FileError::Unavailable => Errno::Unavailable,

@@ -83,7 +83,10 @@ impl From<FileError> for WasiFailure {
             FileError::Locked => errno::AGAIN,
             FileError::Denied => errno::PERM,
             FileError::ReadOnly => errno::ROFS,
-            FileError::Unavailable | FileError::LockLost | FileError::Damaged { .. } => errno::IO,
+            FileError::Unavailable
+            | FileError::LockLost
+            | FileError::Damaged
+            | FileError::Irreparable => errno::IO,
         })
     }
 }
