@@ -23,12 +23,13 @@ use tokio::sync::{oneshot, watch};
 
 use crate::replica::ProposalOutcome;
 
-/// This node's view of the Raft state. The methods of [`Consensus`] with these names define them.
+/// This node's view of the Raft state. Most methods are those of [`Consensus`] with the same names.
 pub trait ShardConsensus: Send + Sync {
     fn shards(&self) -> Arc<ShardTable>;
     fn shard(&self, shard: ShardId) -> Option<Arc<ShardEntry>>;
     fn watch_shards(&self) -> watch::Receiver<Arc<ShardTable>>;
     fn is_primary(&self, shard: ShardId, epoch: u64) -> bool;
+    fn member_ids(&self) -> Vec<NodeId>;
     fn session_is_live(&self) -> bool;
     fn own_session(&self) -> Option<SessionId>;
     fn session_of(&self, node: NodeId) -> Option<u64>;
@@ -133,6 +134,10 @@ impl ShardConsensus for Consensus {
 
     fn is_primary(&self, shard: ShardId, epoch: u64) -> bool {
         Consensus::is_primary(self, shard, epoch)
+    }
+
+    fn member_ids(&self) -> Vec<NodeId> {
+        self.membership().all().keys().copied().collect()
     }
 
     fn session_is_live(&self) -> bool {

@@ -292,7 +292,7 @@ pub enum OpRejection {
     Damaged {
         /// Names the value or the call.
         reason: String,
-        /// Whether every replica was asked. Only then is this evidence that the part is lost.
+        /// Whether every node was asked. Only then is this evidence that the part is lost.
         is_final: bool,
     },
 }

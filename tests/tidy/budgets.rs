@@ -18,6 +18,7 @@ pub const EXEMPT: &[(&str, &str)] = &[
     ("src/mpi/engine/window_table.rs", "limits what a rank has in flight"),
     ("src/mpi/types/mod.rs", "counts the arguments of datatypes"),
     ("src/objects/storage.rs", "counts a user's part of other budgets"),
+    ("src/state/sim/node.rs", "is a simulation"),
     ("src/state/trees/sim.rs", "is a simulation"),
 ];
 

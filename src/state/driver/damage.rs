@@ -31,7 +31,7 @@ pub fn repair_and_retry(
         let repaired = tokio::time::timeout_at(op.deadline.into(), repair).await;
         let (state, is_final) = match repaired.ok().and_then(Result::ok) {
             Some(slice) if clock::now() < op.deadline => {
-                (slice.damaged.get(&(item.clone(), page)).copied(), !slice.has_skipped_peers)
+                (slice.damaged.get(&(item.clone(), page)).copied(), !slice.has_skipped_nodes)
             }
             _ => (Some(DamageState::Unrepaired), false),
         };

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use faasm_util::backoff::Backoff;
 use faasm_util::clock;
 use faasm_wire::protocol::PROTOCOL_0_4;
 use faasm_wire::state::replicas::ReplicaEpoch;
@@ -10,20 +9,12 @@ use faasm_wire::state::shards::{ShardChange, ShardId};
 use faasm_wire::state::{OpRejection, OwnerResponse, ValueOp};
 
 use super::pending_ops::{AfterCommit, PendingOp};
-use super::watchers::READ_BARRIER_TIMEOUT;
 use super::{ShardDriver, ShardInput};
-use crate::peer_query::{has_shard, served_shards};
 use crate::replica::{ReplicaEffect, ReplicaEvent, ReplicaRecord, WriteResult};
 use crate::store::{self, LogWrite, StoreError, UnreplayedData};
 
 /// After this timeout, the outcome of a proposal is indeterminate.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The delay before a failed read barrier is repeated.
-const BARRIER_RETRY_DELAY: Duration = Duration::from_millis(500);
-/// The shortest and the longest delay before a primary is asked again whether it serves its shard.
-const SERVING_POLL_DELAY: (Duration, Duration) =
-    (Duration::from_millis(100), Duration::from_secs(5));
-const SERVING_QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// A round with fewer records does not delay the next batch.
 const MIN_RECORDS_TO_DELAY: u32 = 4;
 /// Each record of a round delays the next batch by this much, up to [`MAX_BATCHING_DELAY`].
@@ -315,35 +306,6 @@ impl ShardDriver {
             let outcome = consensus.change_shard(change.clone(), deadline).await;
             shared.history.record_outcome(&change, outcome);
             shared.enqueue(ShardInput::Proposed(change, outcome)).await;
-        });
-    }
-
-    /// Waits until the shard is served, and then retries a read barrier until it succeeds. A node
-    /// without a majority receives no further revisions, so these tasks cannot accumulate.
-    fn confirm_table(&self, shard: ShardId, revision: u64) {
-        let (consensus, shared) = (self.ports.consensus.clone(), self.shared.clone());
-        let network = self.ports.network.clone();
-        self.ports.spawn(async move {
-            // The table also lists suspect and lost replicas as in sync, so this one may be the last
-            // that is complete. Only a primary that serves proves otherwise.
-            let mut backoff = Backoff::new(SERVING_POLL_DELAY.0, SERVING_POLL_DELAY.1);
-            while !shared.stopped() {
-                let entry = consensus.shards().get(shard).cloned();
-                // A later revision has a confirmation of its own.
-                let Some(entry) = entry.filter(|entry| entry.revision == revision) else { return };
-                let deadline = clock::now() + SERVING_QUERY_TIMEOUT;
-                let served = served_shards(&*network, entry.owner, deadline).await;
-                if served.is_some_and(|served| has_shard(served, shard)) {
-                    break;
-                }
-                tokio::time::sleep(backoff.next_delay()).await;
-            }
-            while !shared.stopped() {
-                if consensus.read_barrier(clock::now() + READ_BARRIER_TIMEOUT).await {
-                    return shared.enqueue(ShardInput::TableConfirmed(shard, revision)).await;
-                }
-                tokio::time::sleep(BARRIER_RETRY_DELAY).await;
-            }
         });
     }
 

@@ -106,6 +106,8 @@ pub struct ShardDriverShared {
     pub(super) store: Mutex<Weak<ShardStore>>,
     pub(super) own_writes: OwnWrites,
     pub(super) read_repairs: Semaphore,
+    /// Lets one moved replica at a time have its primary verified.
+    pub(super) departure_checks: Semaphore,
     /// Wakes a simulated driver, which cannot block on the inbox.
     #[cfg(test)]
     pub input_queued: tokio::sync::Notify,
@@ -131,6 +133,7 @@ impl ShardDriverShared {
             store: Mutex::default(),
             own_writes: OwnWrites::default(),
             read_repairs: Semaphore::new(MAX_READ_REPAIRS),
+            departure_checks: Semaphore::new(1),
             #[cfg(test)]
             input_queued: tokio::sync::Notify::new(),
             #[cfg(test)]

@@ -19,6 +19,7 @@ mod apply;
 #[cfg(test)]
 mod capacity_tests;
 mod damage;
+mod departure;
 mod effects;
 mod export_pacer;
 mod exports;

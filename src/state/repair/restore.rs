@@ -37,11 +37,16 @@ pub struct RepairedSlice {
     pub repaired: u64,
     /// The pages that remain damaged.
     pub damaged: BTreeMap<(StoredItem, u64), DamageState>,
-    /// Whether a replica was not asked for a copy, because its node is down.
-    pub has_skipped_peers: bool,
+    /// Whether a node was not asked for a copy, because it is down.
+    pub has_skipped_nodes: bool,
 }
 
 impl RepairedSlice {
+    /// Whether no node has a copy of any page that remains damaged.
+    pub fn is_final(&self) -> bool {
+        self.damaged.values().all(|state| *state == DamageState::Lost && !self.has_skipped_nodes)
+    }
+
     /// An item is lost if any of its pages is.
     pub fn damaged_items(&self) -> BTreeMap<StoredItem, DamageState> {
         let mut items = BTreeMap::new();
@@ -61,6 +66,18 @@ pub struct ReplicaRepair {
     pub store: Arc<ShardStore>,
     pub shard: ShardId,
 }
+
+/// The other members of the cluster.
+struct RepairPeers {
+    /// The running nodes that should have a replica.
+    replicas: BTreeSet<NodeId>,
+    /// The other running nodes, which may still have a replica that was moved.
+    others: BTreeSet<NodeId>,
+    is_any_down: bool,
+}
+
+/// The pages that are still damaged, by their position in [`DamagedParts`].
+type OpenPages = BTreeMap<usize, DamageState>;
 
 /// A peer's answer for each part, with the bytes of those that it has found.
 type FetchedParts = Vec<(PartCopy, Bytes)>;
@@ -106,13 +123,17 @@ impl ReplicaRepair {
         Ok(slice)
     }
 
-    /// The other nodes that should have a replica: those that are running, and those that are down.
-    fn peers(&self) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
+    fn peers(&self) -> RepairPeers {
         let NodePorts { me, consensus, .. } = &self.ports;
         let entry = consensus.shard(self.shard);
-        let nodes = entry.iter().flat_map(|entry| entry.in_sync.iter().chain(&entry.targets));
-        let others = nodes.copied().filter(|node| node != me);
-        others.partition(|node| consensus.session_of(*node).is_some())
+        let is_assigned = |node: &NodeId| {
+            entry.as_ref().is_some_and(|it| it.in_sync.contains(node) || it.targets.contains(node))
+        };
+        let members = consensus.member_ids().into_iter().filter(|node| node != me);
+        let (running, down): (Vec<_>, Vec<_>) =
+            members.partition(|node| consensus.session_of(*node).is_some());
+        let (replicas, others) = running.into_iter().partition(is_assigned);
+        RepairPeers { replicas, others, is_any_down: !down.is_empty() }
     }
 
     /// Asks the `peers` at once, and yields their answers as they arrive.
@@ -146,28 +167,13 @@ impl ReplicaRepair {
         damaged: Arc<DamagedParts>,
         slice: &mut RepairedSlice,
     ) -> Result<(), StoreError> {
-        // By position. A page is lost unless some peer may yet have it.
-        let mut open: BTreeMap<usize, DamageState> =
+        // A page is lost unless some peer may yet have it.
+        let mut open: OpenPages =
             (0..damaged.pages.len()).map(|position| (position, DamageState::Lost)).collect();
-        let (running, down) = self.peers();
-        slice.has_skipped_peers |= !down.is_empty();
-        let mut answers = self.fetch(running, &damaged.parts, damaged.written);
-        while !open.is_empty()
-            && let Some(answer) = answers.next().await
-        {
-            let answer = answer.unwrap_or_default();
-            let mut copies = Vec::new();
-            for (position, state) in &mut open {
-                match answer.get(*position) {
-                    Some((PartCopy::Found { seq, .. }, bytes)) => {
-                        copies.push((*position, *seq, bytes.clone()));
-                    }
-                    Some((PartCopy::Lacking, _)) => {}
-                    Some((PartCopy::Unknown, _)) | None => *state = DamageState::Unrepaired,
-                }
-            }
-            slice.repaired += self.store_copies(&damaged, copies, &mut open).await?;
-        }
+        let peers = self.peers();
+        slice.has_skipped_nodes |= peers.is_any_down;
+        slice.repaired += self.restore_from(peers.replicas, true, &damaged, &mut open).await?;
+        slice.repaired += self.restore_from(peers.others, false, &damaged, &mut open).await?;
         let (shard, item) = (self.shard, &damaged.item);
         if open.is_empty() {
             tracing::warn!(%shard, %item, "repaired damaged data from another replica");
@@ -179,12 +185,43 @@ impl ReplicaRepair {
         Ok(())
     }
 
+    /// Asks `peers` for the open pages, and returns how many they have supplied. Only nodes that
+    /// `are_assigned` to the shard will get newer copies.
+    async fn restore_from(
+        &self,
+        peers: BTreeSet<NodeId>,
+        are_assigned: bool,
+        damaged: &Arc<DamagedParts>,
+        open: &mut OpenPages,
+    ) -> Result<u64, StoreError> {
+        let mut restored = 0;
+        let mut answers = self.fetch(peers, &damaged.parts, damaged.written);
+        while !open.is_empty()
+            && let Some(answer) = answers.next().await
+        {
+            let answer = answer.unwrap_or_default();
+            let mut copies = Vec::new();
+            for (position, state) in &mut *open {
+                match answer.get(*position) {
+                    Some((PartCopy::Found { seq, .. }, bytes)) => {
+                        copies.push((*position, *seq, bytes.clone()));
+                    }
+                    Some((PartCopy::Lacking, _)) => {}
+                    Some((PartCopy::Unknown, _)) | None => *state = DamageState::Unrepaired,
+                }
+            }
+            restored += self.store_copies(damaged, copies, are_assigned, open).await?;
+        }
+        Ok(restored)
+    }
+
     /// Stores one peer's copies, and removes their pages from `open`. Returns how many it has used.
     async fn store_copies(
         &self,
         damaged: &Arc<DamagedParts>,
         mut copies: Vec<(usize, u64, Bytes)>,
-        open: &mut BTreeMap<usize, DamageState>,
+        is_assigned: bool,
+        open: &mut OpenPages,
     ) -> Result<u64, StoreError> {
         let mut restored = 0;
         for attempt in 0..CATCH_UP_ATTEMPTS {
@@ -201,12 +238,14 @@ impl ReplicaRepair {
                 restored += u64::from(result == Restoration::Restored);
                 match result {
                     Restoration::Restored | Restoration::Unneeded => drop(open.remove(&copy.0)),
-                    Restoration::TooOld => drop(open.insert(copy.0, DamageState::Unrepaired)),
+                    Restoration::TooOld if is_assigned => {
+                        open.insert(copy.0, DamageState::Unrepaired);
+                    }
                     Restoration::TooNew => {
                         open.insert(copy.0, DamageState::Unrepaired);
                         copies.push(copy);
                     }
-                    Restoration::Unusable => {}
+                    Restoration::TooOld | Restoration::Unusable => {}
                 }
             }
         }
@@ -242,8 +281,7 @@ impl ReplicaRepair {
 
     async fn fetch_record(&self, epoch: u64, seq: u64) -> Option<Bytes> {
         let record = StoredParts::Record { epoch, seq };
-        let (running, _) = self.peers();
-        let mut answers = self.fetch(running, &record, 0);
+        let mut answers = self.fetch(self.peers().replicas, &record, 0);
         while let Some(answer) = answers.next().await {
             if let Some((PartCopy::Found { .. }, body)) = answer.unwrap_or_default().pop() {
                 return Some(body);

@@ -63,6 +63,11 @@ impl RepairService {
         let response = match request {
             RepairRequest::Fetch { shard, parts, written } => {
                 let replica = self.replica(shard)?;
+                let entry = self.ports.consensus.shard(shard);
+                let me = &self.ports.me;
+                let is_assigned =
+                    entry.is_some_and(|it| it.in_sync.contains(me) || it.targets.contains(me));
+                let written = is_assigned.then_some(written);
                 let copies =
                     replica.with_store(move |store, shard| store.copies(shard, &parts, written));
                 let (copies, body) = copies.await?;
@@ -106,6 +111,7 @@ impl RepairService {
         let slice = self.replica(shard)?.repair_slice(from, VerifyScope::Replica).await?;
         Ok(VerifiedSlice {
             damaged: slice.damaged_items().into_keys().take(MAX_LISTED_DAMAGE).collect(),
+            is_final: slice.is_final(),
             next: slice.next,
             bytes: slice.bytes,
             repaired: slice.repaired + u64::from(has_repaired_metadata),

@@ -330,6 +330,10 @@ impl ShardConsensus for NodeConsensus {
         self.session_is_live() && self.shard(shard).is_some_and(names_me)
     }
 
+    fn member_ids(&self) -> Vec<NodeId> {
+        self.raft.members.all().keys().copied().collect()
+    }
+
     fn session_is_live(&self) -> bool {
         self.lease.lock().is_some_and(|(session, until)| {
             self.own_session() == Some(session)

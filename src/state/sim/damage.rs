@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use faasm_wire::protocol::PROTOCOL_0_5;
 use faasm_wire::state::repair::StoredItem;
 use faasm_wire::state::shards::ShardId;
 use rand::Rng;
@@ -55,6 +56,8 @@ pub enum Disaster {
     IntactNodeReturnsLast,
     /// While one node is down, the primary's disk is lost just after it has rebuilt another.
     SourceLostAfterImport,
+    /// The only intact replica is down for so long that another node replaces it.
+    IntactReplicaMoved,
 }
 
 fn name_of(path: &Path) -> &str {
@@ -90,7 +93,11 @@ impl SimWorld {
         let Ok(inode) = disk.tree.resolve(path) else { return };
         let file = disk.tree.files.get_mut(&inode).expect("only files are damaged");
         let off = self.rng.random_range(0..file.used_len().max(1));
-        if !accepts(off) {
+        // Element bounds from before protocol version 14 are valid in any place.
+        let is_undetectable = kind == DamageKind::MisplaceBlock
+            && self.config.version < PROTOCOL_0_5
+            && name_of(path).starts_with('b');
+        if !accepts(off) || is_undetectable {
             return;
         }
         tracing::info!(node = %node.id, ?path, ?kind, off, "damaging a file");
@@ -158,6 +165,9 @@ impl SimWorld {
         if self.repairs() {
             all.extend([Disaster::ScatteredDamage, Disaster::AllLogs, Disaster::LostValue]);
         }
+        if self.repairs() && self.nodes.len() > 3 {
+            all.push(Disaster::IntactReplicaMoved);
+        }
         if self.nodes.len() == 3 {
             all.extend([Disaster::IntactNodeReturnsLast, Disaster::SourceLostAfterImport]);
         }
@@ -169,6 +179,7 @@ impl SimWorld {
         match disaster {
             Disaster::ScatteredDamage => self.scatter_damage().await,
             Disaster::AllLogs => self.damage_all_logs().await,
+            Disaster::IntactReplicaMoved => self.move_intact_replica().await,
             Disaster::LostValue => self.lose_value().await,
             Disaster::IntactNodeReturnsLast => self.return_intact_node_last().await,
             Disaster::SourceLostAfterImport => self.lose_source_after_import().await,
@@ -257,6 +268,29 @@ impl SimWorld {
             }
         }
         self.may_be_lost.insert(StoredItem::Value(key));
+    }
+
+    async fn move_intact_replica(&mut self) {
+        self.workload.state.lock().is_paused = true;
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        let state = self.cluster.raft.state();
+        let replicas = &state.table.get(ShardId(0)).expect("the shard exists").in_sync;
+        let intact = self.pick(replicas);
+        for node in &self.nodes {
+            node.stop().await;
+        }
+        for node in self.nodes.clone().iter().filter(|node| node.id != intact) {
+            for path in files_in(node, "values/0") {
+                if name_of(&path).starts_with(['v', 'b', 'r']) {
+                    self.damage_file(node, &path, DamageKind::FlipBit, |_| true);
+                }
+            }
+            node.status.lock().should_run = true;
+        }
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        // A write to a damaged chunk could make the intact copy useless.
+        self.start_all();
+        tokio::time::sleep(Duration::from_secs(60)).await;
     }
 
     async fn return_intact_node_last(&mut self) {

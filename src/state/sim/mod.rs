@@ -101,6 +101,11 @@ fn an_imported_replica_does_not_serve_before_it_has_caught_up() {
 }
 
 #[test]
+fn a_replica_that_was_replaced_still_supplies_the_last_copy() {
+    assert_survives("state::sim::a_replica_that", Disaster::IntactReplicaMoved, &[4, 5]);
+}
+
+#[test]
 fn values_can_be_read_and_deleted_without_free_inodes() {
     assert_seeds_pass("state::sim::values_can_be_read", 4, |seed| {
         simulate(seed, cluster_of(1 + seed % 2 * 2, seed), scenarios::exhaust_inodes)

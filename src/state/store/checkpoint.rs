@@ -72,8 +72,8 @@ pub(super) struct WrittenCheckpoint {
     shard: ShardId,
     generation: u64,
     position: (u64, u64, u64),
-    /// The entries of logged hashes below this one are no longer needed.
-    needed_hashes: u64,
+    /// The entries of logged hashes up to this one are no longer needed.
+    obsolete_hashes: u64,
     is_guarded: bool,
     obsolete_files: Vec<FileId>,
 }
@@ -217,7 +217,7 @@ impl ShardStore {
             self.commit_hashes()?;
         }
         let is_past_hashes = values.applied >= values.last_hashed;
-        let needed_hashes = if is_past_hashes { self.log.last_hash_entry(shard) } else { 0 };
+        let obsolete_hashes = if is_past_hashes { self.log.last_hash_entry(shard) } else { 0 };
         let result = stored.files.flush().and_then(|()| {
             let written = write_file(stored, committed.map(|(number, len, _)| (number, len)));
             written.map_err(|error| {
@@ -233,7 +233,7 @@ impl ShardStore {
             shard,
             generation,
             position,
-            needed_hashes,
+            obsolete_hashes,
             is_guarded: stored.values.is_guarded(),
             obsolete_files,
         }))
@@ -256,8 +256,13 @@ impl ShardStore {
             };
             if let Some(checkpoint) = written.iter().find(is_current) {
                 metadata.checkpoint = Some(checkpoint.position);
-                if checkpoint.needed_hashes > 0 {
-                    steps.push(LogStep::CompactHashes(shard, checkpoint.needed_hashes));
+                // The engine rewrites the entries that remain, and cannot if they are damaged.
+                match checkpoint.obsolete_hashes {
+                    0 => {}
+                    last if last == self.log.last_hash_entry(shard) => {
+                        steps.push(LogStep::CleanHashes(shard));
+                    }
+                    last => steps.push(LogStep::CompactHashes(shard, last + 1)),
                 }
             }
             let through = log_state.compactable.min(metadata.checkpointed());

@@ -2,12 +2,13 @@
 //! Incremental checkpoints append to the file, and the log records how much of it is valid.
 //!
 //! From protocol version 14 on, each file has a second copy. A damaged checkpoint would cost a whole
-//! replica, and without it nobody could even say which values are affected.
+//! replica, and without it nobody could even say which values are affected. The checksum of an item
+//! then also covers where it belongs, so that a block in the wrong place is detected.
 
 use std::io::{self, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
 
 use faasm_wire::state::shards::StateKey;
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::checkpoint::FullCheckpointSize;
 use super::checkpoint_items::{
@@ -43,6 +44,21 @@ pub fn has_length(dir: &DiskPath, (number, len): (u64, u64), has_copy: bool) -> 
     copies.into_iter().all(|path| path.status().is_ok_and(|file| file.len >= len))
 }
 
+/// Identifies a checkpoint file by the name of its directory, which is the shard, and its number.
+#[derive(Clone, Copy)]
+struct FileIdentity(u64);
+
+impl FileIdentity {
+    fn new(dir: &DiskPath, number: u64) -> Self {
+        Self(xxh3_64_with_seed(dir.name().as_bytes(), number))
+    }
+
+    /// What is added to the checksum of the item at this offset.
+    fn mask(self, offset: u64) -> u64 {
+        xxh3_64_with_seed(&offset.to_le_bytes(), self.0)
+    }
+}
+
 /// Writes the same bytes to several files.
 struct AllCopies(Vec<FileCursor>);
 
@@ -57,16 +73,22 @@ impl Write for AllCopies {
     }
 }
 
-struct CheckpointWriter(BufWriter<AllCopies>, u64);
+struct CheckpointWriter {
+    copies: BufWriter<AllCopies>,
+    len: u64,
+    /// `None` before protocol version 14.
+    identity: Option<FileIdentity>,
+}
 
 impl CheckpointWriter {
     fn write_item(&mut self, item: &CheckpointItem) -> std::io::Result<()> {
         let bytes = faasm_wire::encode(item);
         let len = u32::try_from(bytes.len()).map_err(std::io::Error::other)?;
-        self.0.write_all(&len.to_le_bytes())?;
-        self.0.write_all(&xxh3_64(&bytes).to_le_bytes())?;
-        self.0.write_all(&bytes)?;
-        self.1 += (ITEM_HEADER_BYTES + bytes.len()) as u64;
+        let mask = self.identity.map_or(0, |identity| identity.mask(self.len));
+        self.copies.write_all(&len.to_le_bytes())?;
+        self.copies.write_all(&(xxh3_64(&bytes) ^ mask).to_le_bytes())?;
+        self.copies.write_all(&bytes)?;
+        self.len += (ITEM_HEADER_BYTES + bytes.len()) as u64;
         Ok(())
     }
 
@@ -108,7 +130,9 @@ pub fn write(
     if !is_guarded {
         if_found(paths[1].remove_file())?;
     }
-    let mut out = CheckpointWriter(BufWriter::with_capacity(BUFFER_BYTES, AllCopies(copies)), len);
+    let copies = BufWriter::with_capacity(BUFFER_BYTES, AllCopies(copies));
+    let identity = is_guarded.then(|| FileIdentity::new(dir, number));
+    let mut out = CheckpointWriter { copies, len, identity };
     if is_full {
         for key in values.keys.keys() {
             out.write_key(values, key)?;
@@ -142,16 +166,17 @@ pub fn write(
         out.write_item(&CheckpointItem::Guarded)?;
     }
     out.write_item(&CheckpointItem::Done(values.applied, values.epoch, values.replay_through))?;
-    out.0.flush()?;
+    out.copies.flush()?;
     values.dirty.clear();
     values.sessions.dirty.clear();
     values.rows.dirty.clear();
-    Ok(out.1)
+    Ok(out.len)
 }
 
 /// Reads the items in a range of one copy of a file.
 struct ItemReader {
     path: DiskPath,
+    identity: FileIdentity,
     file: BufReader<FileCursor>,
     /// Where `file` is, unless its last read has failed.
     position: Option<u64>,
@@ -159,11 +184,12 @@ struct ItemReader {
 }
 
 impl ItemReader {
-    fn open(path: DiskPath, end: u64) -> Result<Self, ShardLoadError> {
+    fn open(path: DiskPath, (number, end): (u64, u64)) -> Result<Self, ShardLoadError> {
         let file: DiskFile =
             path.open(OpenMode::Read).map_err(|error| ShardLoadError::reading(&path, error))?;
         let file = BufReader::with_capacity(BUFFER_BYTES, FileCursor { file, offset: 0 });
-        Ok(Self { path, file, position: Some(0), end })
+        let identity = FileIdentity::new(&path.parent(), number);
+        Ok(Self { path, identity, file, position: Some(0), end })
     }
 
     /// Reads the item at an offset before the end, and returns it with the offset of the next.
@@ -173,12 +199,13 @@ impl ItemReader {
             self.file.seek(SeekFrom::Start(offset)).map_err(|error| failed(error.into()))?;
         }
         let mut rest = (&mut self.file).take(self.end - offset);
-        let (item, next) = match read_item(&mut rest) {
+        let mask = self.identity.mask(offset);
+        let (item, next) = match read_item(&mut rest, mask) {
             // The buffer may have covered a bad block that this item does not touch.
             Err(CheckpointDamage::Io(error)) if is_medium_error(&error) => {
                 let file = FileCursor { file: self.file.get_ref().file.clone(), offset };
                 let mut rest = file.take(self.end - offset);
-                (read_item(&mut rest), self.end - rest.limit())
+                (read_item(&mut rest, mask), self.end - rest.limit())
             }
             item => {
                 let next = self.end - rest.limit();
@@ -207,10 +234,11 @@ pub(super) fn read(
 ) -> Result<LoadedCheckpoint, ShardLoadError> {
     let [first, second] = paths(dir, number);
     let mut loaded = LoadedCheckpoint::default();
-    let mut reader = match ItemReader::open(first.clone(), len) {
+    let mut reader = match ItemReader::open(first.clone(), (number, len)) {
         Err(error @ ShardLoadError::Missing(_)) => {
             loaded.is_damaged = true;
-            ItemReader::open(second.clone(), len).map_err(|other| other.or_if_missing(error))?
+            ItemReader::open(second.clone(), (number, len))
+                .map_err(|other| other.or_if_missing(error))?
         }
         opened => opened?,
     };
@@ -221,8 +249,9 @@ pub(super) fn read(
         let (item, next) = match reader.read_at(offset) {
             Err(error @ ShardLoadError::Corrupt(..)) => {
                 loaded.is_damaged = true;
-                let opened =
-                    second_reader.take().map_or_else(|| ItemReader::open(second.clone(), len), Ok);
+                let opened = second_reader
+                    .take()
+                    .map_or_else(|| ItemReader::open(second.clone(), (number, len)), Ok);
                 let opened = opened.map_err(|other| other.or_if_missing(error))?;
                 second_reader.insert(opened).read_at(offset)?
             }
@@ -246,7 +275,7 @@ pub(super) fn read(
 /// Checks every copy of a checkpoint on the disk, rather than in the page cache.
 pub(super) fn verify(dir: &DiskPath, (number, len): (u64, u64)) -> Result<(), ShardLoadError> {
     for path in paths(dir, number) {
-        let mut reader = ItemReader::open(path, len)?;
+        let mut reader = ItemReader::open(path, (number, len))?;
         reader.file.get_ref().file.evict(0, 0);
         let (mut offset, mut has_copy) = (0, false);
         while offset < len {
@@ -270,7 +299,7 @@ pub(super) fn newest_applied(
     let mut newest = 0;
     for number in numbers(dir).map_err(|error| ShardLoadError::reading(dir, error))? {
         let [path, _] = paths(dir, number);
-        let mut reader = match ItemReader::open(path, u64::MAX) {
+        let mut reader = match ItemReader::open(path, (number, u64::MAX)) {
             Err(ShardLoadError::Missing(_)) => continue,
             opened => opened?,
         };
@@ -311,7 +340,8 @@ impl SalvagedCheckpoint {
 }
 
 /// Loads every intact item of a checkpoint file, and skips the others.
-pub(super) fn salvage(mut bytes: &[u8]) -> SalvagedCheckpoint {
+pub(super) fn salvage(dir: &DiskPath, number: u64, mut bytes: &[u8]) -> SalvagedCheckpoint {
+    let (identity, len) = (FileIdentity::new(dir, number), bytes.len());
     let mut found = SalvagedCheckpoint::default();
     let mut last: Option<StateKey> = None;
     let mut may_have_more_chunks = false;
@@ -319,7 +349,8 @@ pub(super) fn salvage(mut bytes: &[u8]) -> SalvagedCheckpoint {
     let mut gaps = 0;
     while !bytes.is_empty() {
         let mut rest = bytes;
-        let Ok(Some(item)) = read_item(&mut rest) else {
+        let mask = identity.mask((len - bytes.len()) as u64);
+        let Ok(Some(item)) = read_item(&mut rest, mask) else {
             // A value without the rest of its chunk list would read as zeros.
             if let Some(key) = last.take().filter(|_| may_have_more_chunks) {
                 found.values.put(&key, KeyEntry::default());
@@ -347,7 +378,11 @@ pub(super) fn salvage(mut bytes: &[u8]) -> SalvagedCheckpoint {
     found
 }
 
-fn read_item(reader: &mut impl Read) -> Result<Option<CheckpointItem>, CheckpointDamage> {
+/// Accepts a checksum with the `mask` of the item's position, and one without any.
+fn read_item(
+    reader: &mut impl Read,
+    mask: u64,
+) -> Result<Option<CheckpointItem>, CheckpointDamage> {
     let mut header = [0; ITEM_HEADER_BYTES];
     let mut filled = 0;
     while let Some(rest) = header.get_mut(filled..).filter(|rest| !rest.is_empty()) {
@@ -364,7 +399,7 @@ fn read_item(reader: &mut impl Read) -> Result<Option<CheckpointItem>, Checkpoin
     }
     let mut bytes = vec![0; len];
     reader.read_exact(&mut bytes)?;
-    if xxh3_64(&bytes) != u64::from_le_bytes(hash) {
+    if ![0, mask].contains(&(xxh3_64(&bytes) ^ u64::from_le_bytes(hash))) {
         return Err(CheckpointDamage::Checksum);
     }
     Ok(Some(faasm_wire::decode("checkpoint item", &bytes)?))

@@ -19,7 +19,7 @@ use super::load::remove_unused_files;
 use super::log::{RecordPoint, ShardLogMetadata};
 use super::removal::OldReplica;
 use super::shard::StoredShard;
-use super::{ShardStore, StoreError};
+use super::{ShardStore, StoreError, old_rows};
 use crate::values::{
     ApplyFault, BOUND_BYTES, BOUNDS_PER_PAGE, BoundsFile, FIRST_IMPORTED_FILE, FileId, KeyEntry,
     LoggedHash, ShardFileSystem, ShardValues, StageId, StagedBytes, StoredRow,
@@ -144,6 +144,11 @@ impl ShardStore {
             replica.values.rows.finish_loading();
             replica.values.has_guarded_checkpoint = replica.values.is_guarded();
             remove_unused_files(replica, Some(1), true);
+            if replica.values.damage.is_empty()
+                && let Err(error) = old_rows::directory(replica.files.dir()).remove_tree()
+            {
+                tracing::warn!(%error, "failed to remove the old payloads of durable calls");
+            }
         }
         Ok(failed)
     }

@@ -47,6 +47,7 @@ mod load;
 mod local_read;
 mod log;
 pub mod offline;
+mod old_rows;
 mod open;
 mod open_files;
 mod quarantine;

@@ -23,7 +23,7 @@ use super::files::{ReplacedChunks, ShardFiles};
 use super::load::load_replica;
 use super::log::copy::LogCopy;
 use super::log::engine_files::{TailHandler, corruption_of};
-use super::log::inspection::{LogCondition, inspect};
+use super::log::inspection::{LogCondition, confirm_commit, inspect};
 use super::log::salvage::SalvagedLog;
 use super::log::{CONFIRMED_FILE, LogOptions, ShardLog};
 use super::open_files::OpenValueFiles;
@@ -143,7 +143,11 @@ fn repair_log(store: &StoreOptions, quarantine: &Quarantine) -> Result<bool, Sto
                 tracing::error!(%moved_to, "the state log is unreadable; rebuilding all replicas from other nodes");
                 return Ok(false);
             }
-            LogCondition::Unknown | LogCondition::Unreadable => return Ok(false),
+            LogCondition::Unknown { durable: Some(commit) } => {
+                confirm_commit(&store.dir, commit).map_err(failed)?;
+                return Ok(false);
+            }
+            LogCondition::Unknown { durable: None } | LogCondition::Unreadable => return Ok(false),
             LogCondition::Damaged(damaged) => damaged,
         };
         let has_files = !damaged.files.is_empty();

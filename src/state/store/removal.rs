@@ -8,7 +8,7 @@ use super::error::ReplicaFault;
 use super::load::remove_checkpoints_except;
 use super::log::{LogStep, ShardLogMetadata};
 use super::shard::{ShardLogState, StoredShard};
-use super::{ReplicaDoubt, ShardStore, StoreError, checkpoint_file, failed_record};
+use super::{ReplicaDoubt, ShardStore, StoreError, checkpoint_file, failed_record, old_rows};
 use crate::replica::ShardReplica;
 
 /// A failing disk could otherwise fill the quarantine with one copy of a shard after another.
@@ -116,7 +116,14 @@ impl ShardStore {
         self.move_to_quarantine(&mut damaged, false)?;
         self.move_to_quarantine(&mut diverged, true)?;
         self.reset_logs(&resets)?;
-        for (_, replica) in &mut replicas {
+        for (shard, replica) in &mut replicas {
+            if self.repairs()
+                && let Err(fault) = old_rows::set_aside(replica)
+            {
+                // With its checkpoints, the next attempt moves it to the quarantine.
+                replica.reset();
+                return Err(StoreError::from_fault(*shard, &fault));
+            }
             // They refer to records that are no longer in the log.
             remove_checkpoints_except(replica, None);
             replica.reset();

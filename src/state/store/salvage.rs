@@ -129,7 +129,9 @@ impl ReplicaRemains<'_> {
             for path in checkpoint_file::paths(self.dir, number) {
                 let bytes =
                     if_found(path.read()).map_err(|error| self.inaccessible(&path, &error))?;
-                let Some(copy) = bytes.map(|bytes| checkpoint_file::salvage(&bytes)) else {
+                let Some(copy) =
+                    bytes.map(|bytes| checkpoint_file::salvage(self.dir, number, &bytes))
+                else {
                     continue;
                 };
                 if !found.is_complete || (copy.is_complete && copy.rank() > found.rank()) {

@@ -17,7 +17,9 @@ pub fn unreadable_records(dir: &DiskPath) -> io::Result<Vec<(ShardId, u64)>> {
         LogCondition::Damaged(damaged) => {
             SalvagedLog::read(&dir.join(LOG_DIR), damaged)?.lost_records().collect()
         }
-        LogCondition::Intact | LogCondition::Unknown | LogCondition::Unreadable => Vec::new(),
+        LogCondition::Intact | LogCondition::Unknown { .. } | LogCondition::Unreadable => {
+            Vec::new()
+        }
     })
 }
 

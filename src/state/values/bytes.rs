@@ -95,7 +95,9 @@ impl ShardValues {
         (file, files): (FileId, &mut dyn ShardFileSystem),
     ) -> Result<bool, ApplyFault> {
         let is_new_file = value.file == record.seq && value.chunks.count() == 0;
-        if is_new_file && let Some(chunks) = staged.link_as_value((file, record.seq), files)? {
+        // A push can span the upgrade to protocol version 14.
+        let may_link = is_new_file && (staged.has_hashes() || !record.repairs);
+        if may_link && let Some(chunks) = staged.link_as_value((file, record.seq), files)? {
             value.chunks = chunks;
             let end = staged.end();
             partial.partial_chunks.extend((end % CHUNK > 0).then_some((end / CHUNK, 0)));

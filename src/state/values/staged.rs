@@ -38,6 +38,8 @@ pub struct StagedBytes {
     chunks: StoredChunks,
     /// Whether all fragments are stored in place, and their chunk hashes are known.
     linkable: bool,
+    /// Whether a fragment was written without the hashes of its chunks.
+    lacks_hashes: bool,
 }
 
 /// The payload of one staging request.
@@ -70,6 +72,7 @@ impl StagedBytes {
             end: 0,
             chunks,
             linkable: true,
+            lacks_hashes: false,
         }
     }
 
@@ -157,6 +160,7 @@ impl StagedBytes {
         if at == self.bytes {
             self.add(extents.to_vec(), hash, Some(bytes));
         }
+        self.lacks_hashes |= !stores_hashes;
         let mut before = self.bytes;
         let mut newest_first = self.fragments.iter().rev();
         let found = newest_first.find(|fragment| {
@@ -228,6 +232,11 @@ impl StagedBytes {
         read_unless_damaged(files, FileId::StagedHashes(self.file), at, &mut entry)?;
         let hash = u128::from_le_bytes(*entry.first_chunk().expect("an entry has a hash"));
         Ok(if self.hash_entry(chunk, hash) == entry { hash } else { UNKNOWN_HASH })
+    }
+
+    /// Whether a replay could verify the file after later records have modified it.
+    pub(super) fn has_hashes(&self) -> bool {
+        !self.lacks_hashes
     }
 
     /// Whether each chunk is written by one fragment at most, from its start.

@@ -119,4 +119,6 @@ pub struct VerifiedSlice {
     pub repaired: u64,
     /// Up to [`MAX_LISTED_DAMAGE`] items that remain damaged on this replica.
     pub damaged: Vec<StoredItem>,
+    /// Whether every node was asked for what remains damaged, and none has a copy.
+    pub is_final: bool,
 }

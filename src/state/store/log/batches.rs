@@ -120,13 +120,16 @@ impl LogFileContents {
     /// The batch at `at` and its length, if its items are intact.
     fn batch_at(&self, at: usize) -> Option<(Batch<'_>, usize)> {
         let (items, len) = self.header_at(at)?;
+        let encoded = &self.bytes[at + items..at + len];
+        // Decoding rejects most other bytes at once, whereas the checksum reads all of them.
+        let decoded = decode_items(encoded.split_last_chunk::<4>()?.0)?;
         // The engine mixes the low bits of the file's number into this checksum.
-        let encoded = verified(&self.bytes[at + items..at + len], self.number as u32)?;
+        verified(encoded, self.number as u32)?;
         let entries = match &self.bytes[at + BATCH_HEADER_BYTES..at + items] {
             [] => Some(&[][..]),
             entries => verified(entries, 0),
         };
-        Some((Batch { items: decode_items(encoded)?, entries }, len))
+        Some((Batch { items: decoded, entries }, len))
     }
 }
 
@@ -154,10 +157,11 @@ impl Batches<'_> {
         let mut candidates = self.at + 1..self.at + rest.len().min(blocks * BLOCK_BYTES);
         let is_own = |at: &usize| {
             let id = file.batch_at(*at).and_then(|(batch, _)| batch.node_number(KEY_LOG_ID));
-            id.is_some() && id == self.log_id
+            id == self.log_id
         };
         // Rewritten batches have no id.
-        candidates.find(is_own).or(following.filter(|at| file.batch_at(*at).is_some()))
+        let own = self.log_id.and_then(|_| candidates.find(is_own));
+        own.or(following.filter(|at| file.batch_at(*at).is_some()))
     }
 }
 

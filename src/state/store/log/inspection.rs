@@ -2,7 +2,7 @@
 
 use std::io;
 
-use faasm_consensus::durability_marker::DurabilityMarkerFile;
+use faasm_consensus::durability_marker::{DurabilityMarker, DurabilityMarkerFile};
 use faasm_wire::state::shards::SHARDS;
 
 use super::CONFIRMED_FILE;
@@ -17,8 +17,9 @@ pub enum LogCondition {
     Intact,
     /// The log is damaged, and this is what it should contain.
     Damaged(DamagedLog),
-    /// There is no summary of the last durable commit.
-    Unknown,
+    /// There is no summary of the last durable commit. `durable` is a commit beyond the marker that
+    /// must have been durable, because a readable one follows it.
+    Unknown { durable: Option<u64> },
     /// Like `Unknown`, and the disk cannot read some blocks, so the engine would fail.
     Unreadable,
 }
@@ -76,6 +77,19 @@ fn confirmed_commit(dir: &DiskPath) -> io::Result<u64> {
     match DurabilityMarkerFile::new(file) {
         Err(error) if is_medium_error(&error) => Ok(0),
         read => Ok(read?.1.map_or(0, |marker| marker.writes)),
+    }
+}
+
+/// Raises the marker of the store in `dir`, so that the log is known to be truncated once it is.
+pub fn confirm_commit(dir: &DiskPath, commit: u64) -> io::Result<()> {
+    let file = dir.join(CONFIRMED_FILE).open(OpenMode::Create)?;
+    let (mut marker, _) = DurabilityMarkerFile::new(file.clone())?;
+    marker.write(&DurabilityMarker { writes: commit, ..DurabilityMarker::default() });
+    file.sync_all()?;
+    if confirmed_commit(dir)? == commit {
+        Ok(())
+    } else {
+        Err(io::Error::other("failed to record that the log is damaged"))
     }
 }
 
@@ -144,7 +158,9 @@ impl LogInspection {
             return if self.has_unreadable_blocks {
                 LogCondition::Unreadable
             } else {
-                LogCondition::Unknown
+                let durable = self.last_commit.saturating_sub(1);
+                let is_new = self.has_damage && durable > self.confirmed;
+                LogCondition::Unknown { durable: is_new.then_some(durable) }
             };
         };
         let is_complete = self.last_commit == expected.commit

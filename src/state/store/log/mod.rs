@@ -275,7 +275,7 @@ impl ShardLog {
         Ok(count)
     }
 
-    /// The index of a shard's last entry of hashes, which is never compacted. 0 if there is none.
+    /// The index of a shard's last entry of hashes, or 0 if there is none.
     pub fn last_hash_entry(&self, shard: ShardId) -> u64 {
         self.engine.last_index(hash_region(shard)).unwrap_or(0)
     }

@@ -24,6 +24,8 @@ pub enum LogStep<'a> {
     Rewrite(ShardId, &'a [Entry]),
     /// Removes the entries of logged hashes below this index.
     CompactHashes(ShardId, u64),
+    /// Removes all entries of logged hashes.
+    CleanHashes(ShardId),
     /// Stores the summary.
     Summary,
 }
@@ -48,6 +50,7 @@ pub fn add_step(batch: &mut LogBatch, step: &LogStep<'_>) -> raft_engine::Result
             batch.add_command(hash_region(*shard), Command::Compact { index: *index });
         }
         LogStep::Clean(shard) => batch.add_command(region(*shard), Command::Clean),
+        LogStep::CleanHashes(shard) => batch.add_command(hash_region(*shard), Command::Clean),
         LogStep::Summary => {}
     }
     Ok(())
@@ -81,6 +84,7 @@ pub fn advance(summary: &mut LogSummary, steps: &[LogStep<'_>]) -> bool {
             | LogStep::Rewrite(..)
             | LogStep::Compact(..)
             | LogStep::CompactHashes(..)
+            | LogStep::CleanHashes(_)
             | LogStep::Summary => {}
         }
     }

@@ -14,11 +14,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::verify::DamagedParts;
 use crate::store::diff::{page_offset, read_row_fragment};
-use crate::store::disk::{DiskPath, OpenMode};
+use crate::store::disk::{DiskPath, OpenMode, if_found, is_medium_error};
 use crate::store::error::{ReplicaFault, io_fault};
 use crate::store::files::{file_name, read_at};
 use crate::store::shard::StoredShard;
-use crate::store::{RecordPoint, ShardRecord, ShardStore, StoreError};
+use crate::store::{RecordPoint, ShardRecord, ShardStore, StoreError, old_rows};
 use crate::values::{
     ApplyFault, BOUND_BYTES, BOUNDS_PER_PAGE, BoundsFile, ChunkCopy, FileId, Restoration,
     ShardFileSystem, read_unless_damaged,
@@ -30,28 +30,32 @@ const CHUNK_LEN: usize = CHUNK as usize;
 type FoundPart = Option<(Vec<u8>, u64)>;
 
 impl ShardStore {
-    /// Answers a [`Fetch`](faasm_wire::state::repair::RepairRequest::Fetch).
+    /// Answers a [`Fetch`](faasm_wire::state::repair::RepairRequest::Fetch). `written` is `None` if
+    /// the shard is not assigned to this node, whose replica then never catches up.
     pub fn copies(
         &self,
         shard: ShardId,
         parts: &StoredParts,
-        written: u64,
+        written: Option<u64>,
     ) -> Result<(Vec<PartCopy>, Bytes), StoreError> {
-        let is_catching_up = match self.lock_replayed(shard) {
-            Ok(replica) => replica.values.applied < written,
-            Err(StoreError::Replica { .. }) => false,
-            Err(_) => !self.log_state(shard)?.lock().metadata.blank,
+        let is_catching_up = match (written, self.lock_replayed(shard)) {
+            (None, _) => false,
+            (Some(written), Ok(replica)) => replica.values.applied < written,
+            // A damaged replica will be restored or rebuilt.
+            (Some(_), Err(_)) => !self.log_state(shard)?.lock().metadata.blank,
         };
+        let mut dirs = vec![self.shard(shard)?.lock().files.dir().clone()];
+        dirs.extend(self.quarantined_directories(shard)?);
         let found = match parts {
             StoredParts::Chunks { key, file, chunks } => {
-                let mut dirs = self.quarantined_directories(shard)?;
-                dirs.push(self.shard(shard)?.lock().files.dir().clone());
                 let find = |chunk| self.find_chunk(shard, (key, *file), chunk, &dirs);
                 chunks.iter().take(MAX_FETCHED_CHUNKS).map(find).collect()
             }
-            StoredParts::Bounds { file, page } => vec![self.find_bounds(shard, *file, *page)],
+            StoredParts::Bounds { file, page } => {
+                vec![self.find_bounds(shard, *file, *page, &dirs)]
+            }
             StoredParts::RowFragment { call, hash } => {
-                vec![self.find_fragment(shard, *call, *hash)]
+                vec![self.find_fragment(shard, *call, *hash, &dirs)]
             }
             StoredParts::Record { epoch, seq } => vec![self.find_record(shard, (*epoch, *seq))],
         };
@@ -83,10 +87,8 @@ impl ShardStore {
         let Some(off) = page_offset(wanted.index) else { return Ok(None) };
         let mut bytes = vec![0; CHUNK_LEN];
         for dir in dirs {
-            let opened = dir.join(file_name(FileId::Value(file))).open(OpenMode::Read);
-            if opened.and_then(|opened| read_at(Some(&*opened), off, &mut bytes)).is_ok()
-                && chunk_hash(&bytes) == wanted.hash
-            {
+            read_page(dir, FileId::Value(file), off, &mut bytes)?;
+            if chunk_hash(&bytes) == wanted.hash {
                 return Ok(Some((bytes, 0)));
             }
         }
@@ -107,7 +109,14 @@ impl ShardStore {
         Ok(None)
     }
 
-    fn find_bounds(&self, shard: ShardId, file: u64, page: u64) -> Result<FoundPart, StoreError> {
+    /// Takes the current page, or else the first in `dirs` that has been written.
+    fn find_bounds(
+        &self,
+        shard: ShardId,
+        file: u64,
+        page: u64,
+        dirs: &[DiskPath],
+    ) -> Result<FoundPart, StoreError> {
         let Some(off) = page_offset(page) else { return Ok(None) };
         let mut bytes = vec![0; CHUNK_LEN];
         read_unless_damaged(
@@ -117,20 +126,52 @@ impl ShardStore {
             &mut bytes,
         )
         .map_err(|fault| StoreError::from_fault(shard, &fault))?;
+        for dir in dirs {
+            if bytes.iter().all(|byte| *byte == 0) {
+                read_page(dir, FileId::Bounds(file), off, &mut bytes)?;
+            }
+        }
         Ok(Some((bytes, 0)))
     }
 
+    /// Takes the current fragment, or else one that a replica in `dirs` has left behind.
     fn find_fragment(
         &self,
         shard: ShardId,
         call: CallId,
         hash: u64,
+        dirs: &[DiskPath],
     ) -> Result<FoundPart, StoreError> {
-        let replica = self.lock_usable(shard)?;
+        match self.read_current_fragment(shard, call, hash) {
+            Ok(None) | Err(StoreError::Replica { .. }) => {}
+            found => return found,
+        }
+        for dir in dirs.iter().flat_map(|dir| [dir.clone(), old_rows::directory(dir)]) {
+            let found = old_rows::find(&dir, call, hash);
+            if let Some(bytes) = found.map_err(|error| search_failed(&dir, &error))? {
+                return Ok(Some((bytes, 0)));
+            }
+        }
+        Ok(None)
+    }
+
+    fn read_current_fragment(
+        &self,
+        shard: ShardId,
+        call: CallId,
+        hash: u64,
+    ) -> Result<FoundPart, StoreError> {
+        let mut replica = self.lock_usable(shard)?;
         let row = replica.values.rows.get(call);
         let fragment = row.and_then(|stored| stored.fragments().find(|it| it.hash == hash));
-        let read = fragment.map(|fragment| read_row_fragment(&replica.files, fragment)).transpose();
-        Ok(read.map_err(|fault| StoreError::from_fault(shard, &fault))?.map(|bytes| (bytes, 0)))
+        match fragment.map(|fragment| read_row_fragment(&replica.files, fragment)).transpose() {
+            Ok(bytes) => Ok(bytes.map(|bytes| (bytes, 0))),
+            Err(ApplyFault::Damaged(_)) => {
+                replica.values.damage.record_if_new(StoredItem::Call(call));
+                Ok(None)
+            }
+            Err(fault) => Err(StoreError::from_fault(shard, &fault)),
+        }
     }
 
     /// Records with the same epoch and sequence number are identical in all logs.
@@ -198,6 +239,20 @@ impl ShardStore {
         }
         Ok(())
     }
+}
+
+/// Reads a page of a file in `dir`. One that is missing or unreadable is zeros.
+fn read_page(dir: &DiskPath, file: FileId, off: u64, into: &mut [u8]) -> Result<(), StoreError> {
+    let opened = if_found(dir.join(file_name(file)).open(OpenMode::Read));
+    match opened.and_then(|opened| read_at(opened.as_deref(), off, into)) {
+        Err(error) if is_medium_error(&error) => into.fill(0),
+        read => read.map_err(|error| search_failed(dir, &error))?,
+    }
+    Ok(())
+}
+
+fn search_failed(dir: &DiskPath, error: &std::io::Error) -> StoreError {
+    StoreError::from_io(&format!("failed to look for a copy in {dir}"), error)
 }
 
 /// Returns the result, and the file if it was written.

@@ -9,6 +9,7 @@ mod large_pushes;
 mod local_read;
 mod model;
 mod rebuild;
+mod repairs;
 mod rows;
 mod salvage;
 mod semantics;

@@ -16,7 +16,7 @@ use super::rebuild::catch_up;
 use super::support::*;
 use super::*;
 
-fn row(call: u128) -> CallRow {
+pub fn row(call: u128) -> CallRow {
     CallRow {
         call: CallId(call),
         user: "u".into(),
@@ -43,7 +43,7 @@ fn ended(from: u64, code: i32) -> RowOp {
 }
 
 impl StoreFixture {
-    fn row(&mut self, call: u128, op: RowOp, body: &[u8]) -> (RowResponse, Bytes) {
+    pub fn row(&mut self, call: u128, op: RowOp, body: &[u8]) -> (RowResponse, Bytes) {
         let request = RowRequest { call: CallId(call), user: "u".into(), op };
         match self.execute("row", ValueOp::Row(Box::new(request)), body.to_vec()) {
             (OwnerResponse::Row(answer), bytes) => (*answer, bytes),
