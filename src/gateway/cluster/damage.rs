@@ -11,6 +11,7 @@ use faasm_api::damage::{
     DamageView, DamagedItemView, DamagedKind, VerificationView, VerifyProblemView,
 };
 use faasm_files::FileError;
+use faasm_files::FileTrees;
 use faasm_handles::NodeHandles;
 use faasm_state::repair::ShardVerification;
 use faasm_types::id::Name;
