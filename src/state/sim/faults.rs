@@ -144,7 +144,10 @@ impl SimWorld {
                 let errno = self.pick(&[Errno::NOSPC, Errno::MFILE, Errno::IO, Errno::ACCESS]);
                 disk.faults.error = Some((errno, self.pick(&[0.01, 0.2, 1.0])));
             }
-            FaultKind::FullDisk if self.rng.random() => {
+            FaultKind::FullDisk if self.rng.random_ratio(1, 3) => {
+                disk.faults.rejects_new_files = true;
+            }
+            FaultKind::FullDisk if self.rng.random_ratio(2, 3) => {
                 disk.faults.page_limit =
                     Some(disk.tree.used_pages() + self.pick(&[0, 20, 40, 100]));
             }

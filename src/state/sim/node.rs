@@ -1,5 +1,6 @@
 //! A simulated node: the real store, driver, services and client, and a supervisor that restarts them.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -167,6 +168,7 @@ impl SimNode {
         self.disk.attach(&process);
         let opened = ShardStore::open(store_options.clone(), 0);
         super::engine_cache::clear_if_used();
+        self.assert_log_is_kept();
         let store = match opened {
             Ok(store) if !process.is_dead() => Arc::new(store),
             Ok(_) => return None,
@@ -204,6 +206,15 @@ impl SimNode {
         Some(status.running.insert(running).clone())
     }
 
+    /// Neither a crash nor an error may look like damage.
+    fn assert_log_is_kept(&self) {
+        let disk = self.disk.lock();
+        let quarantined = disk.tree.walk(&Path::new(STORE_DIR).join("quarantine"));
+        let has_log =
+            quarantined.iter().any(|file| file.parent().is_some_and(|it| it.ends_with("log")));
+        assert!(disk.was_damaged || !has_log, "node {} has replaced an intact log", self.id);
+    }
+
     fn exit(&self, error: Option<String>) {
         tracing::info!(node = %self.id, error, "the process exits");
         self.status.lock().last_error = error;
@@ -225,6 +236,10 @@ impl SimNode {
             let syncs = self.disk.lock().syncs;
             driver.turn(input);
             if let Some(reason) = shared.failure() {
+                let disk = self.disk.lock();
+                let has_cause = disk.has_failed || disk.was_damaged;
+                drop(disk);
+                assert!(has_cause, "node {} stops although its disk works: {reason}", self.id);
                 return self.exit(Some(reason));
             }
             let has_synced = self.disk.lock().syncs > syncs;

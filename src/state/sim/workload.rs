@@ -120,7 +120,12 @@ impl Workload {
     }
 
     /// Runs one client until its node dies. It waits up to `think_ms` between operations.
-    pub async fn run_client(self: Arc<Self>, node: Arc<RunningNode>, think_ms: u64) {
+    pub async fn run_client(
+        self: Arc<Self>,
+        node: Arc<RunningNode>,
+        think_ms: u64,
+        lock_share: f64,
+    ) {
         let mut rng = self.executor.fork_rng();
         loop {
             tokio::time::sleep(Duration::from_millis(rng.random_range(1..=think_ms))).await;
@@ -135,7 +140,7 @@ impl Workload {
                         let _may_fail = self.check_call(&node.client, call, patience).await;
                     }
                 }
-                2 => {
+                _ if rng.random_bool(lock_share) => {
                     to.proof = node.consensus.try_lock(&key);
                     let _checked = self.perform(&node.client, &to, random_op(&mut rng)).await;
                     if let Some(proof) = to.proof {

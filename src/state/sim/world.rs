@@ -37,9 +37,12 @@ pub struct SimConfig {
     pub version: u16,
     pub log_file_bytes: u64,
     pub checkpoint_bytes: u64,
+    pub apply_bytes: usize,
     pub open_files: usize,
     pub scrub_period: Duration,
     pub think_ms: u64,
+    /// The share of the operations that take a lock.
+    pub lock_share: f64,
 }
 
 impl SimConfig {
@@ -59,6 +62,8 @@ impl SimConfig {
             open_files: pick(&[2, 8, 128], rng),
             scrub_period: Duration::from_secs(pick(&[0, 0, 20], rng)),
             think_ms: nodes * pick(&[100, 300], rng),
+            apply_bytes: pick(&[1, 1, 16 << 10, 1 << 20], rng),
+            lock_share: pick(&[0.02, 0.02, 0.3], rng),
         }
     }
 }
@@ -86,6 +91,7 @@ impl SimWorld {
                 file: config.log_file_bytes,
                 purge: 2 * config.log_file_bytes,
             },
+            apply_bytes: config.apply_bytes,
             has_peers: config.nodes > 1,
             open_files: config.open_files,
             ..StoreOptions::new(root.to_owned())
@@ -100,7 +106,7 @@ impl SimWorld {
         let workload = Workload::new(executor, config.shards, config.values);
         for node in &nodes {
             let supervisor =
-                supervise(executor.clone(), node.clone(), workload.clone(), config.think_ms);
+                supervise(executor.clone(), node.clone(), workload.clone(), config.clone());
             executor.spawn(None, supervisor);
         }
         Self {
@@ -152,14 +158,18 @@ async fn supervise(
     executor: Arc<SimExecutor>,
     node: Arc<SimNode>,
     workload: Arc<Workload>,
-    think_ms: u64,
+    config: SimConfig,
 ) {
     loop {
         if let Some(running) = node.start_if_due() {
             for _ in 0..CLIENTS_PER_NODE {
                 executor.spawn(
                     Some(&running.process),
-                    workload.clone().run_client(running.clone(), think_ms),
+                    workload.clone().run_client(
+                        running.clone(),
+                        config.think_ms,
+                        config.lock_share,
+                    ),
                 );
             }
         }

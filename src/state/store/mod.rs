@@ -102,6 +102,8 @@ pub struct StoreOptions {
     /// The log size that triggers a checkpoint.
     pub log_bytes: u64,
     pub log_files: LogFileSizes,
+    /// The bytes of records to apply in one turn of the driver.
+    pub apply_bytes: usize,
     /// Whether the cluster has other nodes, from which a corrupt log can be recovered. Without them
     /// a corrupt log is an error.
     pub has_peers: bool,
@@ -124,6 +126,7 @@ impl StoreOptions {
             reserve: 256 << 20,
             log_bytes: 128 << 20,
             log_files: LogFileSizes::default(),
+            apply_bytes: 1 << 20,
             has_peers: true,
             has_existed: false,
             is_outdated: false,

@@ -26,8 +26,6 @@ pub struct AppliedBatch {
     pub partial: Option<u64>,
 }
 
-/// The bytes applied in one batch. Other shards wait during a batch.
-const APPLY_BATCH_BYTES: usize = 1 << 20;
 /// The fixed cost of applying a record, in equivalent bytes.
 const RECORD_COST: usize = 512;
 /// The most chunks that wait for the next commit: 8 MiB. Beyond this, they get a commit of their own.
@@ -204,20 +202,21 @@ impl ShardStore {
         now: u64,
     ) -> Result<AppliedBatch, StoreError> {
         let mut batch = AppliedBatch::default();
+        let limit = self.options.apply_bytes;
         let mut work = 0;
         // A separate statement, so that the shard's lock is released before the block below.
         let partial = self.lock_usable(shard)?.partial_record.clone();
         if let Some(record) = partial {
             // The record's own size does not include the staged fragment that it writes.
-            work = APPLY_BATCH_BYTES / 2;
+            work = limit / 2;
             if let RecordProgress::Done = self.apply_one(shard, &record, now, &mut batch)? {
                 // End the batch, so that blocked readers are served before the next large push
                 // starts.
-                work = APPLY_BATCH_BYTES;
+                work = limit;
             }
         }
         let mut is_blocked = false;
-        while !is_blocked && work < APPLY_BATCH_BYTES {
+        while !is_blocked && work < limit {
             let from = self.lock_usable(shard)?.values.applied_through() + 1;
             if from > through {
                 break;
@@ -226,10 +225,10 @@ impl ShardStore {
                 work += record.body.len() + RECORD_COST;
                 match self.apply_one(shard, &record, now, &mut batch)? {
                     RecordProgress::Done => {}
-                    RecordProgress::Partial => work = APPLY_BATCH_BYTES,
+                    RecordProgress::Partial => work = limit,
                     RecordProgress::Blocked => is_blocked = true,
                 }
-                if is_blocked || work >= APPLY_BATCH_BYTES {
+                if is_blocked || work >= limit {
                     break;
                 }
             }
@@ -266,7 +265,7 @@ impl ShardStore {
         }
         match records {
             Some(records) => Ok(records),
-            None => self.read_records(shard, from, through + 1, APPLY_BATCH_BYTES),
+            None => self.read_records(shard, from, through + 1, self.options.apply_bytes),
         }
     }
 

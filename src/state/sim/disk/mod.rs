@@ -38,6 +38,8 @@ pub struct DiskFaults {
     /// An error, and the share of the calls that can have it which do.
     pub error: Option<(Errno, f64)>,
     pub page_limit: Option<usize>,
+    /// Files cannot get their first page, as when all remaining space is preallocated.
+    pub rejects_new_files: bool,
     pub inode_limit: Option<usize>,
     pub descriptor_limit: Option<usize>,
     /// The next sync of file contents fails, and writes only some pages.
@@ -66,6 +68,10 @@ pub struct DiskState {
     pub rng: StdRng,
     /// The number of syncs so far, which take time.
     pub syncs: u64,
+    /// Whether durable data has ever been destroyed.
+    pub was_damaged: bool,
+    /// Whether a call of this process has failed, other than for a lack of space.
+    pub has_failed: bool,
     open_files: usize,
     process: Option<Arc<SimProcess>>,
     /// What the crash has left. The dead process continues on `tree`, which is then discarded.
@@ -103,7 +109,11 @@ impl DiskState {
             Errno::IO => matches!(call, CallKind::Create | CallKind::Unlink | CallKind::Write),
             _ => !matches!(call, CallKind::Read | CallKind::Write | CallKind::Sync),
         };
-        if can_fail && self.rng.random_bool(share) { Err(errno.into()) } else { Ok(()) }
+        if can_fail && self.rng.random_bool(share) {
+            self.has_failed = true;
+            return Err(errno.into());
+        }
+        Ok(())
     }
 
     fn free_pages(&self) -> usize {
@@ -138,6 +148,7 @@ impl DiskState {
         for (_, file) in self.tree.files.range_mut(range) {
             file.sync(|| !has_failed || self.rng.random());
         }
+        self.has_failed |= has_failed;
         if has_failed { Err(Errno::IO.into()) } else { Ok(()) }
     }
 }
@@ -157,6 +168,8 @@ impl SimDisk {
             faults: DiskFaults::default(),
             rng,
             syncs: 0,
+            was_damaged: false,
+            has_failed: false,
             open_files: 0,
             process: None,
             after_crash: None,
@@ -173,7 +186,9 @@ impl SimDisk {
     }
 
     pub fn attach(&self, process: &Arc<SimProcess>) {
-        self.lock().process = Some(process.clone());
+        let mut state = self.lock();
+        state.process = Some(process.clone());
+        state.has_failed = false;
     }
 
     /// Call this once the tasks of the process have been dropped.
@@ -317,7 +332,8 @@ impl FileExt for SimFile {
         if state.faults.page_limit.is_some() || (may_fail && state.rng.random()) {
             len = len.min(PAGE - off as usize % PAGE);
         }
-        if self.data(&mut state)?.missing_pages(off, len) > state.free_pages() {
+        let is_rejected = state.faults.rejects_new_files && self.data(&mut state)?.used_len() == 0;
+        if is_rejected || self.data(&mut state)?.missing_pages(off, len) > state.free_pages() {
             return Err(Errno::NOSPC.into());
         }
         self.data(&mut state)?.write(off, &bytes[..len]);
