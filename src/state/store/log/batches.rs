@@ -13,6 +13,10 @@ use crate::store::disk::{BLOCK_BYTES, DiskPath, OpenMode, is_zeros, read_around_
 /// The magic text, format version 2, and no alignment.
 const FILE_HEADER: &[u8] =
     b"RAFT-LOG-FILE-HEADER-9986AB3E47F320B394C8E84916EB0ED5\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\0";
+/// Format version 1, whose checksums do not depend on the file. The engine writes this header if a
+/// crash has left its last file without one.
+const UNSIGNED_FILE_HEADER: &[u8] =
+    b"RAFT-LOG-FILE-HEADER-9986AB3E47F320B394C8E84916EB0ED5\0\0\0\0\0\0\0\x01";
 const BATCH_HEADER_BYTES: usize = 16;
 
 /// One of the engine's files.
@@ -97,12 +101,15 @@ impl LogFileContents {
     }
 
     pub fn has_header(&self) -> bool {
-        self.bytes.starts_with(FILE_HEADER)
+        self.bytes.starts_with(FILE_HEADER) || self.bytes.starts_with(UNSIGNED_FILE_HEADER)
     }
 
     /// The readable batches. After damage, only one with `log_id` is recognised.
     pub fn batches(&self, log_id: Option<u64>) -> Batches<'_> {
-        Batches { file: self, log_id, at: FILE_HEADER.len(), has_skipped: false }
+        let is_unsigned = self.bytes.starts_with(UNSIGNED_FILE_HEADER)
+            || self.batch_at(UNSIGNED_FILE_HEADER.len()).is_some();
+        let header = if is_unsigned { UNSIGNED_FILE_HEADER } else { FILE_HEADER };
+        Batches { file: self, log_id, at: header.len(), has_skipped: false }
     }
 
     /// The offset of the items and the length of the batch at `at`, if its header is plausible.
@@ -123,8 +130,11 @@ impl LogFileContents {
         let encoded = &self.bytes[at + items..at + len];
         // Decoding rejects most other bytes at once, whereas the checksum reads all of them.
         let decoded = decode_items(encoded.split_last_chunk::<4>()?.0)?;
-        // The engine mixes the low bits of the file's number into this checksum.
-        verified(encoded, self.number as u32)?;
+        // The engine mixes the low bits of the file's number into this checksum, except in format
+        // version 1. If the header is damaged, the file may have either version.
+        let may_be_unsigned = !self.bytes.starts_with(FILE_HEADER);
+        verified(encoded, self.number as u32)
+            .or_else(|| verified(encoded, 0).filter(|_| may_be_unsigned))?;
         let entries = match &self.bytes[at + BATCH_HEADER_BYTES..at + items] {
             [] => Some(&[][..]),
             entries => verified(entries, 0),

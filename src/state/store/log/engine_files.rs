@@ -160,7 +160,8 @@ impl FileSystem for LogFiles {
     }
 
     fn delete<P: AsRef<Path>>(&self, path: P) -> io::Result<()> {
-        self.dir.with_path(path.as_ref()).remove_file()
+        // If a crash undid only an earlier deletion, the gap would look like a lost file.
+        self.dir.with_path(path.as_ref()).remove_durably()
     }
 
     fn rename<P: AsRef<Path>>(&self, from: P, to: P) -> io::Result<()> {

@@ -118,3 +118,17 @@ fn a_checkpoint_leaves_no_hashes_that_the_engine_would_have_to_rewrite() {
     }
     assert_eq!(node.restart().bytes("a"), b"v2lue");
 }
+
+#[test]
+fn a_log_file_whose_header_the_engine_has_replaced_is_intact() {
+    let dir = temp_dir();
+    drop(open_upgraded(dir.path()));
+    let left_by_crash = dir.path().join("log/0000000000000002.raftlog");
+    fs::write(&left_by_crash, []).unwrap();
+    let mut node = open_upgraded(dir.path());
+    node.write("a", push(&[(0, b"value")])).unwrap();
+    assert_eq!(fs::read(left_by_crash).unwrap()[60], 1, "the file should have format version 1");
+
+    assert_eq!(unreadable_records(&DiskPath::os(dir.path().to_owned())).unwrap(), []);
+    assert_eq!(node.restart().bytes("a"), b"value");
+}
