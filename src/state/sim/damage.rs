@@ -71,7 +71,7 @@ fn files_in(node: &SimNode, dir: &str) -> Vec<PathBuf> {
 fn remove(node: &SimNode, path: &Path) {
     let mut disk = node.disk.lock();
     if disk.tree.resolve(path).is_ok() {
-        disk.was_damaged = true;
+        disk.has_failed = true;
         disk.tree.remove(path).expect("the path exists");
         disk.tree.sync_names(None);
     }
@@ -87,7 +87,7 @@ impl SimWorld {
         accepts: impl Fn(u64) -> bool,
     ) {
         let mut disk = node.disk.lock();
-        disk.was_damaged = true;
+        disk.has_failed = true;
         let mut block = [0; PAGE];
         if let Some(other) = disk.tree.files.values().choose(&mut self.rng) {
             other.read(0, &mut block);

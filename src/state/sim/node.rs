@@ -206,13 +206,13 @@ impl SimNode {
         Some(status.running.insert(running).clone())
     }
 
-    /// Neither a crash nor an error may look like damage.
+    /// Neither a crash nor a full disk may look like damage.
     fn assert_log_is_kept(&self) {
         let disk = self.disk.lock();
         let quarantined = disk.tree.walk(&Path::new(STORE_DIR).join("quarantine"));
         let has_log =
             quarantined.iter().any(|file| file.parent().is_some_and(|it| it.ends_with("log")));
-        assert!(disk.was_damaged || !has_log, "node {} has replaced an intact log", self.id);
+        assert!(disk.has_failed || !has_log, "node {} has replaced an intact log", self.id);
     }
 
     fn exit(&self, error: Option<String>) {
@@ -236,9 +236,7 @@ impl SimNode {
             let syncs = self.disk.lock().syncs;
             driver.turn(input);
             if let Some(reason) = shared.failure() {
-                let disk = self.disk.lock();
-                let has_cause = disk.has_failed || disk.was_damaged;
-                drop(disk);
+                let has_cause = self.disk.lock().has_failed;
                 assert!(has_cause, "node {} stops although its disk works: {reason}", self.id);
                 return self.exit(Some(reason));
             }

@@ -68,9 +68,7 @@ pub struct DiskState {
     pub rng: StdRng,
     /// The number of syncs so far, which take time.
     pub syncs: u64,
-    /// Whether durable data has ever been destroyed.
-    pub was_damaged: bool,
-    /// Whether a call of this process has failed, other than for a lack of space.
+    /// Whether the disk has ever been damaged, or has failed other than at one of its limits.
     pub has_failed: bool,
     open_files: usize,
     process: Option<Arc<SimProcess>>,
@@ -168,7 +166,6 @@ impl SimDisk {
             faults: DiskFaults::default(),
             rng,
             syncs: 0,
-            was_damaged: false,
             has_failed: false,
             open_files: 0,
             process: None,
@@ -186,9 +183,7 @@ impl SimDisk {
     }
 
     pub fn attach(&self, process: &Arc<SimProcess>) {
-        let mut state = self.lock();
-        state.process = Some(process.clone());
-        state.has_failed = false;
+        self.lock().process = Some(process.clone());
     }
 
     /// Call this once the tasks of the process have been dropped.
