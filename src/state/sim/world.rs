@@ -17,7 +17,7 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
 use super::consensus::SimRaft;
-use super::disk::SimDisk;
+use super::disk::{DiskFaults, SimDisk};
 use super::executor::SimExecutor;
 use super::network::SimNet;
 use super::node::{SimCluster, SimNode};
@@ -182,6 +182,8 @@ struct Teardown(SimCluster, Vec<Arc<SimNode>>);
 
 impl Drop for Teardown {
     fn drop(&mut self) {
+        // The engine panics if it cannot sync its files when it is dropped.
+        self.1.iter().for_each(|node| node.disk.lock().faults = DiskFaults::default());
         self.0.executor.clear();
         for node in &self.1 {
             let status = std::mem::take(&mut *node.status.lock());
