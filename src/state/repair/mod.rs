@@ -14,6 +14,7 @@
 
 pub(crate) mod background;
 mod metrics;
+mod records;
 pub(crate) mod restore;
 pub(crate) mod service;
 mod verify;

@@ -17,16 +17,13 @@ use futures_util::stream::FuturesUnordered;
 use super::metrics::{REPAIRED_PARTS, VERIFIED_BYTES};
 use crate::peer_query::request_repair;
 use crate::ports::NodePorts;
-use crate::store::{DamagedParts, ShardRecord, ShardStore, StoreError, VerifyScope};
+use crate::store::{DamagedParts, ShardStore, StoreError, VerifyScope};
 use crate::values::{DamageState, Restoration};
 
 const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// A copy from a replica that is ahead is tried this often, while this replica catches up.
 const CATCH_UP_ATTEMPTS: usize = 4;
 const CATCH_UP_DELAY: Duration = Duration::from_millis(100);
-/// The most records that one attempt restores.
-const MAX_RESTORED_RECORDS: usize = 4_096;
-const MAX_RESTORED_BYTES: usize = 64 << 20;
 
 /// The result of verifying and repairing a slice.
 #[derive(Debug, Default)]
@@ -68,12 +65,12 @@ pub struct ReplicaRepair {
 }
 
 /// The other members of the cluster.
-struct RepairPeers {
+pub(super) struct RepairPeers {
     /// The running nodes that should have a replica.
-    replicas: BTreeSet<NodeId>,
+    pub replicas: BTreeSet<NodeId>,
     /// The other running nodes, which may still have a replica that was moved.
-    others: BTreeSet<NodeId>,
-    is_any_down: bool,
+    pub others: BTreeSet<NodeId>,
+    pub is_any_down: bool,
 }
 
 /// The pages that are still damaged, by their position in [`DamagedParts`].
@@ -123,7 +120,7 @@ impl ReplicaRepair {
         Ok(slice)
     }
 
-    fn peers(&self) -> RepairPeers {
+    pub(super) fn peers(&self) -> RepairPeers {
         let NodePorts { me, consensus, .. } = &self.ports;
         let entry = consensus.shard(self.shard);
         let is_assigned = |node: &NodeId| {
@@ -137,7 +134,7 @@ impl ReplicaRepair {
     }
 
     /// Asks the `peers` at once, and yields their answers as they arrive.
-    fn fetch(
+    pub(super) fn fetch(
         &self,
         peers: BTreeSet<NodeId>,
         parts: &StoredParts,
@@ -250,43 +247,5 @@ impl ReplicaRepair {
             }
         }
         Ok(restored)
-    }
-
-    /// Fetches the records that the replica's log has lost, up to the first that no peer has.
-    pub async fn restore_records(&self) -> Result<(), StoreError> {
-        let lost = |max| self.with_store(move |store, shard| store.lost_records(shard, max));
-        // Listing all of them reads the whole log, which is wasted if no peer has the first.
-        let Some((epoch, seq)) = lost(1).await?.pop() else { return Ok(()) };
-        if self.fetch_record(epoch, seq).await.is_none() {
-            return Ok(());
-        }
-        let mut records = Vec::new();
-        let mut bytes = 0;
-        for (epoch, seq) in lost(MAX_RESTORED_RECORDS).await? {
-            let Some(body) = self.fetch_record(epoch, seq).await else { break };
-            bytes += body.len();
-            records.push(ShardRecord { epoch, seq, body });
-            if bytes >= MAX_RESTORED_BYTES {
-                break;
-            }
-        }
-        let count = records.len();
-        if count > 0 {
-            self.with_store(move |store, shard| store.restore_records(shard, &records)).await?;
-            metrics::counter!(REPAIRED_PARTS).increment(count as u64);
-            tracing::warn!(shard = %self.shard, count, "restored lost records from other replicas");
-        }
-        Ok(())
-    }
-
-    async fn fetch_record(&self, epoch: u64, seq: u64) -> Option<Bytes> {
-        let record = StoredParts::Record { epoch, seq };
-        let mut answers = self.fetch(self.peers().replicas, &record, 0);
-        while let Some(answer) = answers.next().await {
-            if let Some((PartCopy::Found { .. }, body)) = answer.unwrap_or_default().pop() {
-                return Some(body);
-            }
-        }
-        None
     }
 }

@@ -149,8 +149,11 @@ impl SimWorld {
         }
         let calls: Vec<_> = self.workload.state.lock().rows.keys().copied().collect();
         for call in calls {
-            let checked = self.workload.check_call(&node.client, call, OPERATION_TIMEOUT).await;
-            checked.map_err(|error| violation!("{call} is unreadable: {error}"))?;
+            match self.workload.check_call(&node.client, call, OPERATION_TIMEOUT).await {
+                Err(StateError::Rejected(OpRejection::Damaged { .. }))
+                    if self.may_be_lost.contains(&StoredItem::Call(call)) => {}
+                read => read.map_err(|error| violation!("{call} is unreadable: {error}"))?,
+            }
         }
         Ok(())
     }

@@ -50,6 +50,8 @@ pub enum Disaster {
     ScatteredDamage,
     /// Every node's log is damaged, but each needed record has an intact copy.
     AllLogs,
+    /// Many bits of the needed records are flipped on every node. Any item may fail, but no shard.
+    AllRecords,
     /// The same value is damaged on every node.
     LostValue,
     /// All but one node lose the ends of their logs, and return before that one.
@@ -181,6 +183,7 @@ impl SimWorld {
         match disaster {
             Disaster::ScatteredDamage => self.scatter_damage().await,
             Disaster::AllLogs => self.damage_all_logs().await,
+            Disaster::AllRecords => self.damage_all_records().await,
             Disaster::IntactReplicaMoved => self.move_intact_replica().await,
             Disaster::LostValue => self.lose_value().await,
             Disaster::IntactNodeReturnsLast => self.return_intact_node_last().await,
@@ -236,7 +239,8 @@ impl SimWorld {
             };
             let kind = self.pick(&DamageKind::ALL);
             self.damage_file(&node, &path, kind, |_| true);
-            let lost = unreadable_records(&node.store_dir()).expect("the log should be readable");
+            let lost =
+                unreadable_records(&node.store_dir(), true).expect("the log should be readable");
             // The newest records may be missing on the other nodes anyway.
             let is_last_copy = |record: &(ShardId, u64)| {
                 let replicas = table.get(record.0).map_or(0, |entry| entry.in_sync.len());
@@ -251,6 +255,27 @@ impl SimWorld {
                 }
             }
         }
+    }
+
+    async fn damage_all_records(&mut self) {
+        self.nodes.iter().for_each(|node| node.crash(CrashKind::Kill));
+        for node in self.nodes.clone() {
+            let files = files_in(&node, "log");
+            for _ in 0..self.pick(&[5, 40]) {
+                let intact = node.disk.lock().tree.clone();
+                let path =
+                    files.iter().rev().take(3).choose(&mut self.rng).expect("a log has files");
+                self.damage_file(&node, path, DamageKind::FlipBit, |_| true);
+                // A second flip in the same record can destroy both copies of its head.
+                let lost = unreadable_records(&node.store_dir(), false);
+                if !lost.expect("the log should be readable").is_empty() {
+                    node.disk.lock().tree = intact;
+                }
+            }
+        }
+        let state = self.workload.state.lock();
+        self.may_be_lost.extend(state.histories.keys().cloned().map(StoredItem::Value));
+        self.may_be_lost.extend(state.rows.keys().copied().map(StoredItem::Call));
     }
 
     async fn lose_value(&mut self) {

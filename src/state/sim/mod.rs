@@ -86,6 +86,11 @@ fn damaged_logs_on_all_nodes_lose_nothing() {
 }
 
 #[test]
+fn records_without_an_intact_copy_fail_only_their_items() {
+    assert_survives("state::sim::records_without", Disaster::AllRecords, &[1, 3, 1, 2]);
+}
+
+#[test]
 fn a_value_without_an_intact_copy_fails_alone() {
     assert_survives("state::sim::a_value_without", Disaster::LostValue, &[1, 3]);
 }

@@ -11,11 +11,13 @@ use super::log::salvage::SalvagedLog;
 use super::{LOG_DIR, ShardStore};
 use crate::values::FileId;
 
-/// The records that the stopped store in `dir` would have to fetch from other replicas.
-pub fn unreadable_records(dir: &DiskPath) -> io::Result<Vec<(ShardId, u64)>> {
+/// The records that the stopped store in `dir` would have to fetch from other replicas. Those
+/// of which a part is left count only if `with_partial` is set.
+pub fn unreadable_records(dir: &DiskPath, with_partial: bool) -> io::Result<Vec<(ShardId, u64)>> {
     Ok(match inspect(dir)? {
         LogCondition::Damaged(damaged) => {
-            SalvagedLog::read(&dir.join(LOG_DIR), damaged)?.lost_records().collect()
+            let log = SalvagedLog::read(&dir.join(LOG_DIR), damaged)?;
+            log.lost_records().filter(|record| with_partial || !log.has_remains(record)).collect()
         }
         LogCondition::Intact | LogCondition::Unknown { .. } | LogCondition::Unreadable => {
             Vec::new()

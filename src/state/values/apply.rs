@@ -1,6 +1,9 @@
 //! Applies committed records to the values of a shard.
 
+use std::ops::Range;
+
 use bytes::Bytes;
+use faasm_wire::calls::records::RowChange;
 use faasm_wire::state::repair::StoredItem;
 use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{ByteExtent, MAX_EXTENTS, ValueVersion, WriteId, WriteOutcome, chunk_hash};
@@ -83,6 +86,8 @@ pub(super) struct ValueRecord<'a> {
     effect: &'a WriteEffect,
     /// The payload.
     bytes: &'a Bytes,
+    /// The ranges of the payload that no log has intact.
+    pub lost: &'a [Range<usize>],
     /// The staged data that the record refers to.
     staged: Option<StageId>,
     now: u64,
@@ -141,7 +146,11 @@ impl ShardValues {
             if !is_resumed && self.partial.as_ref().is_some_and(|partial| partial.blocks(&change)) {
                 return Ok(ApplyProgress::Blocked);
             }
-            applied.outcome = self.apply_change(seq, &change, &bytes, now, files)?;
+            let lost = ShardChangeRecord::lost_ranges(body);
+            if !(lost.is_empty() || self.repairs_record(seq)) {
+                return Err(ApplyFault::Damaged(format!("a part of record {seq} is lost")));
+            }
+            applied.outcome = self.apply_change(seq, &change, (&bytes, &lost), now, files)?;
             if self.partial_seq() == Some(seq) {
                 return Ok(ApplyProgress::Partial);
             }
@@ -155,11 +164,16 @@ impl ShardValues {
         Ok(ApplyProgress::Done(applied))
     }
 
+    /// Whether a record marks what it finds damaged, instead of failing.
+    fn repairs_record(&self, seq: u64) -> bool {
+        self.repairs && seq > self.unhashed_through
+    }
+
     fn apply_change(
         &mut self,
         seq: u64,
         change: &ShardChangeRecord,
-        bytes: &Bytes,
+        (bytes, lost): (&Bytes, &[Range<usize>]),
         now: u64,
         files: &mut dyn ShardFileSystem,
     ) -> Result<Option<(WriteId, WriteOutcome)>, ApplyFault> {
@@ -181,7 +195,7 @@ impl ShardValues {
                 };
                 let (id, version) = (*id, *version);
                 let is_replay = seq <= self.replay_through && self.failed_record != Some(seq);
-                let repairs = self.repairs && seq > self.unhashed_through;
+                let repairs = self.repairs_record(seq);
                 let len = self.write_outcome_of(key, version, effect).len;
                 let record = ValueRecord {
                     seq,
@@ -193,6 +207,7 @@ impl ShardValues {
                     version,
                     effect,
                     bytes,
+                    lost,
                     staged,
                     now,
                 };
@@ -221,7 +236,12 @@ impl ShardValues {
             ShardChangeRecord::ForgetSessions { sessions } => {
                 sessions.iter().for_each(|session| self.sessions.remove(*session));
             }
-            ShardChangeRecord::Rows(change) => self.rows.apply(seq, change, bytes, files)?,
+            ShardChangeRecord::Rows(change) => {
+                self.rows.apply(seq, change, (bytes, lost.is_empty()), files)?;
+                if let (RowChange::Put(row, _), [_, ..]) = (&**change, lost) {
+                    self.damage.record(StoredItem::Call(row.call));
+                }
+            }
             ShardChangeRecord::Digest => self.record_digest(seq),
         }
         Ok(None)
@@ -267,6 +287,9 @@ impl ShardValues {
         let new = || StagedBytes::new(record.key.clone(), record.seq, record.now);
         let staged = self.staged.entry(id).or_insert_with(new);
         staged.last_write_ms = record.now;
+        if !record.lost.is_empty() {
+            return staged.write_damaged((at, extents), bytes, files);
+        }
         staged.write((at, extents), (xxh3_128(bytes), bytes), record.repairs, files)
     }
 
@@ -442,10 +465,12 @@ impl ShardValues {
                 }
                 let written = self.write_extents(record, value, (extents, bytes), files)?;
                 partial_chunks.extend(written);
+                self.mark_lost_chunks(record, value, extents);
             }
             WriteEffect::Append { at, index, preceding_bytes, len, .. } => {
                 let extents = [ByteExtent { off: *at, len: *len }];
                 self.write_extents(record, value, (&extents, bytes), files)?;
+                self.mark_lost_chunks(record, value, &extents);
                 let file = if *index == 0 { record.seq } else { value.elements.file };
                 let bound = ElementBound { off: *at, end: preceding_bytes + len, seq: record.seq };
                 files.write(
@@ -457,6 +482,7 @@ impl ShardValues {
             WriteEffect::AppendBatch { at, index, preceding_bytes, lengths, .. } => {
                 let extents = [ByteExtent { off: *at, len: batch_len(lengths) }];
                 self.write_extents(record, value, (&extents, bytes), files)?;
+                self.mark_lost_chunks(record, value, &extents);
                 let file = if *index == 0 { record.seq } else { value.elements.file };
                 let (mut bounds, mut done) = (Vec::new(), 0);
                 for (index, len) in (*index..).zip(lengths) {

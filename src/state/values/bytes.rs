@@ -195,6 +195,31 @@ impl ShardValues {
         Ok(partial_chunks)
     }
 
+    /// Gives an unknown hash to the chunks that the lost ranges of a payload were written to.
+    pub(super) fn mark_lost_chunks(
+        &mut self,
+        record: &ValueRecord<'_>,
+        value: &mut StoredValue,
+        extents: &[ByteExtent],
+    ) {
+        for lost in record.lost {
+            self.damage.record(StoredItem::Value(record.key.clone()));
+            let mut position = 0;
+            for extent in extents {
+                let start = (lost.start as u64).saturating_sub(position);
+                let end = (lost.end as u64).saturating_sub(position).min(extent.len);
+                position += extent.len;
+                if start >= end {
+                    continue;
+                }
+                for chunk in (extent.off + start) / CHUNK..(extent.off + end).div_ceil(CHUNK) {
+                    value.chunks.set(chunk, StoredChunk { seq: record.seq, hash: UNKNOWN_HASH });
+                    self.damage.drop_patch((value.file, chunk));
+                }
+            }
+        }
+    }
+
     /// Updates one chunk's hash, and retains its old contents if readers need them. A partial write
     /// is also performed here, and returns the new hash. The caller writes whole chunks.
     fn update_chunk(

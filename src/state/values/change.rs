@@ -1,6 +1,8 @@
 //! The contents of a shard's log records. Every offset, length and version is resolved before a
 //! record is logged, so replaying it is idempotent.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use faasm_wire::MalformedMessage;
 use faasm_wire::calls::records::RowChange;
@@ -95,6 +97,20 @@ pub fn batch_len(lengths: &[u32]) -> u64 {
 
 /// A body starts with the length of the encoded change.
 const LENGTH_PREFIX: usize = 4;
+/// A prefix with this bit instead counts the lost ranges of the payload. They follow it, and precede
+/// the usual body. Requires protocol version 14.
+const HAS_LOST_RANGES: u32 = 1 << 31;
+const RANGE_BYTES: usize = 8;
+
+/// Splits a body into its encoded lost ranges and the rest.
+fn split_lost_ranges(body: &[u8]) -> (&[u8], &[u8]) {
+    let split = || {
+        let (prefix, rest) = body.split_first_chunk::<LENGTH_PREFIX>()?;
+        let count = u32::from_le_bytes(*prefix).checked_sub(HAS_LOST_RANGES)?;
+        rest.split_at_checked(count as usize * RANGE_BYTES)
+    };
+    split().unwrap_or((&[], body))
+}
 
 impl ShardChangeRecord {
     /// Builds a record's body: the encoded change, followed by the payload `bytes`.
@@ -109,10 +125,43 @@ impl ShardChangeRecord {
 
     pub fn decode(body: &Bytes) -> Result<(Self, Bytes), MalformedMessage> {
         let truncated = || MalformedMessage { what: "shard record", reason: "truncated".into() };
+        let body = body.slice(body.len() - split_lost_ranges(body).1.len()..);
         let (len, rest) = body.split_first_chunk::<LENGTH_PREFIX>().ok_or_else(truncated)?;
         let len = u32::from_le_bytes(*len) as usize;
         let header = rest.get(..len).ok_or_else(truncated)?;
         Ok((faasm_wire::decode("shard record", header)?, body.slice(LENGTH_PREFIX + len..)))
+    }
+
+    /// The length of everything in a body that precedes its payload.
+    pub fn head_len(body: &[u8]) -> usize {
+        let (_, rest) = split_lost_ranges(body);
+        let Some((len, rest)) = rest.split_first_chunk::<LENGTH_PREFIX>() else {
+            return body.len();
+        };
+        body.len() - rest.len().saturating_sub(u32::from_le_bytes(*len) as usize)
+    }
+
+    /// The ranges of the payload that were damaged in every log, and so have arbitrary contents.
+    pub fn lost_ranges(body: &[u8]) -> Vec<Range<usize>> {
+        let (offsets, _) = split_lost_ranges(body).0.as_chunks::<{ RANGE_BYTES / 2 }>();
+        let offset = |bytes: [u8; RANGE_BYTES / 2]| u32::from_le_bytes(bytes) as usize;
+        offsets.chunks_exact(2).map(|pair| offset(pair[0])..offset(pair[1])).collect()
+    }
+
+    /// Adds to the lost ranges of a body.
+    pub fn with_lost_ranges(body: &Bytes, lost: &[Range<usize>]) -> Bytes {
+        if lost.is_empty() {
+            return body.clone();
+        }
+        let (known, rest) = split_lost_ranges(body);
+        let count = (known.len() / RANGE_BYTES + lost.len()) as u32;
+        let mut marked = (HAS_LOST_RANGES | count).to_le_bytes().to_vec();
+        marked.extend_from_slice(known);
+        for offset in lost.iter().flat_map(|range| [range.start, range.end]) {
+            marked.extend_from_slice(&(offset as u32).to_le_bytes());
+        }
+        marked.extend_from_slice(rest);
+        marked.into()
     }
 
     /// The key that the change affects, if there is exactly one.

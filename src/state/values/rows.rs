@@ -12,6 +12,7 @@ use faasm_wire::calls::records::{
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::chunk_blocks::allocated_bytes;
+use super::damage::UNKNOWN_HASH;
 use super::file_system::{ApplyFault, FileId, ShardFileSystem};
 
 /// A new segment file is started when the current one reaches this size.
@@ -174,7 +175,7 @@ impl CallRows {
         &mut self,
         seq: u64,
         change: &RowChange,
-        bytes: &Bytes,
+        (bytes, is_intact): (&Bytes, bool),
         files: &mut dyn ShardFileSystem,
     ) -> Result<(), ApplyFault> {
         match change {
@@ -186,10 +187,13 @@ impl CallRows {
                 let (mut spec, mut outcome) = previous
                     .map(|previous| (previous.spec.clone(), previous.outcome.clone()))
                     .unwrap_or_default();
-                let fragment = match bytes.is_empty() {
+                let mut fragment = match bytes.is_empty() {
                     true => None,
                     false => Some(self.append_fragment(seq, bytes, files)?),
                 };
+                if let Some(damaged) = fragment.as_mut().filter(|_| !is_intact) {
+                    damaged.hash = UNKNOWN_HASH as u64;
+                }
                 match update {
                     RowBodyUpdate::Keep => {}
                     RowBodyUpdate::ClearOutcome => outcome.clear(),

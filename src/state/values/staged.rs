@@ -175,6 +175,17 @@ impl StagedBytes {
         Ok(())
     }
 
+    /// Like [`Self::write`], for a fragment whose correct contents are unknown.
+    pub(super) fn write_damaged(
+        &mut self,
+        position: (u64, &[ByteExtent]),
+        bytes: &[u8],
+        files: &mut dyn ShardFileSystem,
+    ) -> Result<(), ApplyFault> {
+        self.linkable = false;
+        self.write(position, (UNKNOWN_HASH, bytes), false, files)
+    }
+
     /// Stores a fragment received from another replica, on which it may have been damaged.
     pub fn import(
         &mut self,

@@ -61,6 +61,8 @@ pub enum StoredParts {
     RowFragment { call: CallId, hash: u64 },
     /// A record of the log.
     Record { epoch: u64, seq: u64 },
+    /// What is left of a record that the other replica has lost too.
+    DamagedRecord { epoch: u64, seq: u64 },
 }
 
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]

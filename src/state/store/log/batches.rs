@@ -57,8 +57,9 @@ pub enum BatchItem<'a> {
 pub struct Batch<'a> {
     /// Each item with its region.
     pub items: Vec<(u64, BatchItem<'a>)>,
-    /// `None` if they are corrupt.
-    pub entries: Option<&'a [u8]>,
+    pub entries: &'a [u8],
+    /// Whether the entries match their checksum.
+    pub is_intact: bool,
 }
 
 impl<'a> Batch<'a> {
@@ -79,7 +80,7 @@ impl<'a> Batch<'a> {
 
 /// The contents of a file.
 pub struct LogFileContents {
-    bytes: Vec<u8>,
+    pub bytes: Vec<u8>,
     number: u64,
     /// Whether the disk has failed to read a part, which is then zeros.
     pub has_unreadable_blocks: bool,
@@ -135,11 +136,9 @@ impl LogFileContents {
         let may_be_unsigned = !self.bytes.starts_with(FILE_HEADER);
         verified(encoded, self.number as u32)
             .or_else(|| verified(encoded, 0).filter(|_| may_be_unsigned))?;
-        let entries = match &self.bytes[at + BATCH_HEADER_BYTES..at + items] {
-            [] => Some(&[][..]),
-            entries => verified(entries, 0),
-        };
-        Some((Batch { items: decoded, entries }, len))
+        let entries = &self.bytes[at + BATCH_HEADER_BYTES..at + items];
+        let is_intact = entries.is_empty() || verified(entries, 0).is_some();
+        Some((Batch { items: decoded, entries, is_intact }, len))
     }
 }
 

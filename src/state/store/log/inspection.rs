@@ -122,12 +122,12 @@ impl LogInspection {
     }
 
     fn is_torn_write(&self, batch: &Batch<'_>) -> bool {
-        batch.entries.is_none()
+        !batch.is_intact
             && batch.node_number(KEY_COMMITS).is_some_and(|commit| commit > self.confirmed)
     }
 
     fn add_batch(&mut self, batch: &Batch<'_>, is_append: bool) {
-        self.has_damage |= batch.entries.is_none();
+        self.has_damage |= !batch.is_intact;
         if let Some(id) = batch.node_number(KEY_LOG_ID) {
             // A summary of another log says nothing about this one.
             self.expected.take_if(|expected| expected.log_id != id);

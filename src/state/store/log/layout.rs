@@ -6,6 +6,8 @@ use raft::eraftpb::Entry;
 use raft_engine::MessageExt;
 use rkyv::{Archive, Deserialize, Serialize};
 
+use super::seal::SealedRecord;
+
 pub const KEY_METADATA: &[u8] = b"shard";
 /// The number of the last commit. Logs of earlier releases do not have it.
 pub const KEY_COMMITS: &[u8] = b"commits";
@@ -90,8 +92,16 @@ impl MessageExt for EngineEntries {
     }
 }
 
-pub fn to_entry(record: &ShardRecord) -> Entry {
-    Entry { term: record.epoch, index: record.seq, data: record.body.clone(), ..Entry::default() }
+/// Seals the record if the log has an id.
+pub fn to_entry(shard: ShardId, record: &ShardRecord, log_id: Option<u64>) -> Entry {
+    let context = log_id.map(|id| SealedRecord::new(shard, record).seal(id)).unwrap_or_default();
+    Entry {
+        term: record.epoch,
+        index: record.seq,
+        data: record.body.clone(),
+        context,
+        ..Entry::new()
+    }
 }
 
 /// Returns `None` for a lost record.
@@ -100,8 +110,15 @@ pub fn to_record(entry: Entry) -> Option<ShardRecord> {
     (entry.context != LOST_RECORD).then_some(record)
 }
 
-pub fn lost_record((epoch, seq): RecordPoint) -> Entry {
-    Entry { term: epoch, index: seq, context: Bytes::from_static(LOST_RECORD), ..Entry::default() }
+/// The placeholder of a lost record. `remains` is an encoded [`SealedRecord`], or empty.
+pub fn lost_record((epoch, seq): RecordPoint, remains: Bytes) -> Entry {
+    let context = Bytes::from_static(LOST_RECORD);
+    Entry { term: epoch, index: seq, data: remains, context, ..Entry::new() }
+}
+
+/// What a placeholder has of its record.
+pub fn remains_of(entry: &Entry) -> Option<SealedRecord> {
+    (entry.context == LOST_RECORD).then(|| SealedRecord::decode(&entry.data))?
 }
 
 /// The region of a shard's records and metadata.

@@ -9,7 +9,7 @@
 //!
 //! From protocol version 14 on, a `summary` also says what the log should contain. A start then
 //! compares the two (`inspection`, `batches`), and replaces a damaged log by what is readable of it
-//! (`salvage`).
+//! (`salvage`, `seal`).
 
 mod batches;
 pub mod copy;
@@ -18,6 +18,7 @@ pub mod hashes;
 pub mod inspection;
 mod layout;
 pub mod salvage;
+mod seal;
 mod steps;
 mod summary;
 
@@ -41,9 +42,10 @@ use self::engine_files::{LogEngine, TailHandler};
 use self::hashes::PendingHashes;
 use self::layout::{
     EngineEntries, KEY_COMMITS, KEY_LOG_ID, KEY_METADATA, NODE_REGION, hash_region, region,
-    to_entry, to_record,
+    remains_of, to_entry, to_record,
 };
 pub use self::layout::{RecordPoint, ShardLogMetadata, ShardRecord};
+pub use self::seal::SealedRecord;
 pub use self::steps::LogStep;
 use self::steps::{add_step, add_summary, advance, summarize};
 pub use self::summary::SUMMARY_FILE;
@@ -146,10 +148,16 @@ impl ShardLog {
                     let number = confirmed.to_be_bytes().to_vec();
                     batch.put(NODE_REGION, KEY_COMMITS.to_vec(), number)?;
                     for shard in (0..SHARDS).map(ShardId) {
-                        add_step(&mut batch, &LogStep::Metadata(shard, &ShardLogMetadata::BLANK))?;
+                        add_step(
+                            &mut batch,
+                            &LogStep::Metadata(shard, &ShardLogMetadata::BLANK),
+                            None,
+                        )?;
                     }
                 }
-                engine.write(&mut batch, true)?;
+                // The engine panics when an fsync fails.
+                catch_unwind(AssertUnwindSafe(|| engine.write(&mut batch, true)))
+                    .map_err(|_| raft_engine::Error::Other(ENGINE_PANICKED.into()))??;
             }
         }
         let commits = match engine.get(NODE_REGION, KEY_COMMITS).map(<[u8; 8]>::try_from) {
@@ -212,13 +220,14 @@ impl ShardLog {
         // Reuse the last commit's buffer. It is put back only on success.
         let mut batch = std::mem::take(&mut state.batch);
         let invalid = |error: raft_engine::Error| StoreError::InvalidRequest(error.to_string());
+        let log_id = self.has_summary().then_some(state.summary.log_id);
         for step in compactions.collect::<Vec<_>>().iter().chain(steps) {
-            add_step(&mut batch, step).map_err(invalid)?;
+            add_step(&mut batch, step, log_id).map_err(invalid)?;
         }
         let number = (state.summary.commit + 1).to_be_bytes().to_vec();
         batch.put(NODE_REGION, KEY_COMMITS.to_vec(), number).map_err(invalid)?;
         let hashes = self.add_hashes(&mut batch).map_err(invalid)?;
-        if self.has_summary() {
+        if log_id.is_some() {
             add_summary(&mut batch, &state.summary, steps).map_err(invalid)?;
         }
         // The engine panics when an fsync fails. From then on it is unknown what is durable.
@@ -393,6 +402,16 @@ impl ShardLog {
         Ok(lost)
     }
 
+    /// What the placeholder of a lost record has of it.
+    pub fn damaged_record(
+        &self,
+        shard: ShardId,
+        (epoch, seq): RecordPoint,
+    ) -> Result<Option<SealedRecord>, StoreError> {
+        let entries = self.read_entries(shard, region(shard), seq..seq + 1, 0)?;
+        Ok(entries.iter().filter(|entry| entry.term == epoch).find_map(remains_of))
+    }
+
     /// Replaces placeholders in a range that extends to the end of the log.
     pub fn restore_records(
         &self,
@@ -405,10 +424,11 @@ impl ShardLog {
             let rest = range.start + entries.len() as u64..range.end;
             entries.extend(self.read_entries(shard, region(shard), rest, READ_BYTES)?);
         }
+        let log_id = self.commits.lock().summary.log_id;
         for record in records.iter().filter(|record| range.contains(&record.seq)) {
             let entry = &mut entries[(record.seq - range.start) as usize];
             if entry.term == record.epoch {
-                *entry = to_entry(record);
+                *entry = to_entry(shard, record, Some(log_id));
             }
         }
         self.commit(&[LogStep::Rewrite(shard, &entries)])

@@ -2,7 +2,7 @@
 //!
 //! The new log starts at each shard's checkpoint, so damage to older records loses nothing. A later
 //! record that is unreadable gets a placeholder with its epoch, by which another replica can supply
-//! it.
+//! it. The placeholder also holds whatever is left of the record.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,9 +15,10 @@ use raft_engine::LogBatch;
 use super::batches::{Batch, BatchItem, LogFileContents};
 use super::inspection::DamagedLog;
 use super::layout::{
-    EngineEntries, KEY_COMMITS, KEY_LOG_ID, KEY_METADATA, KEY_SUMMARY, NODE_REGION, hash_region,
-    lost_record, region, shard_of, shard_of_hashes, to_record,
+    EngineEntries, KEY_COMMITS, KEY_LOG_ID, KEY_METADATA, KEY_SUMMARY, NODE_REGION, RecordPoint,
+    ShardRecord, hash_region, lost_record, region, shard_of, shard_of_hashes, to_entry, to_record,
 };
+use super::seal::SealedRecord;
 use super::summary::LogSummary;
 use super::{FORMAT, KEY_FORMAT, LogOptions, open_engine};
 use crate::store::disk::DiskPath;
@@ -28,7 +29,9 @@ const BATCH_BYTES: usize = 4 << 20;
 /// The contents of the new log.
 pub struct SalvagedLog {
     summary: LogSummary,
-    records: BTreeMap<(ShardId, u64), Entry>,
+    records: BTreeMap<(ShardId, u64), ShardRecord>,
+    /// The needed records whose payloads are partly damaged.
+    remains: BTreeMap<(ShardId, u64), SealedRecord>,
     hashes: BTreeMap<ShardId, Vec<Entry>>,
 }
 
@@ -45,41 +48,90 @@ impl SalvagedLog {
             }
         }
         summary.commit += 1;
-        let mut salvaged = Self { summary, records: BTreeMap::new(), hashes: BTreeMap::new() };
+        let log_id = summary.log_id;
+        let mut salvaged = Self {
+            summary,
+            records: BTreeMap::new(),
+            remains: BTreeMap::new(),
+            hashes: BTreeMap::new(),
+        };
         for name in &damaged.files {
             let file = LogFileContents::read(dir, name)?;
-            file.batches(Some(salvaged.summary.log_id)).for_each(|batch| salvaged.add(&batch));
+            file.batches(Some(log_id)).for_each(|batch| salvaged.add(&batch));
+        }
+        for name in damaged.files.iter().rev() {
+            if salvaged.lost_records().next().is_none() {
+                break;
+            }
+            let file = LogFileContents::read(dir, name)?;
+            SealedRecord::find_all(&file.bytes, log_id).for_each(|it| salvaged.add_sealed(it));
         }
         Ok(salvaged)
     }
 
     fn add(&mut self, batch: &Batch<'_>) {
-        let Some(bytes) = batch.entries else { return };
         for (region, item) in &batch.items {
             let BatchItem::Entries { positions, .. } = item else { continue };
-            let encoded = positions.iter().filter_map(|position| bytes.get(position.clone()));
+            let encoded = positions.iter().filter_map(|at| batch.entries.get(at.clone()));
             for entry in encoded.filter_map(|encoded| Entry::parse_from_bytes(encoded).ok()) {
-                self.add_entry(*region, entry);
+                if let Some(shard) = shard_of(*region) {
+                    self.add_record(shard, entry, batch.is_intact);
+                } else if let Some(shard) = shard_of_hashes(*region) {
+                    self.add_hashes(shard, entry, batch.is_intact);
+                }
             }
         }
     }
 
-    fn add_entry(&mut self, region: u64, entry: Entry) {
-        let Some(shard) = shard_of(region).or(shard_of_hashes(region)) else { return };
-        let expected = &self.summary.shards[usize::from(shard.0)];
-        let Some(metadata) = &expected.metadata else { return };
-        if shard_of(region).is_none() {
-            if entry.term > metadata.base.1 {
-                let hashes = self.hashes.entry(shard).or_default();
-                hashes.push(Entry { index: hashes.len() as u64 + 1, ..entry });
-            }
-        } else if (metadata.base.1 + 1..=expected.last).contains(&entry.index)
+    fn is_needed(&self, shard: ShardId, (epoch, seq): RecordPoint) -> bool {
+        let Some(expected) = self.summary.shards.get(usize::from(shard.0)) else { return false };
+        expected.metadata.as_ref().is_some_and(|metadata| {
             // The epoch tells a record from one that was truncated.
-            && entry.term == metadata.epoch_at(entry.index)
-            && to_record(entry.clone()).is_some()
+            (metadata.base.1 + 1..=expected.last).contains(&seq) && epoch == metadata.epoch_at(seq)
+        })
+    }
+
+    fn add_record(&mut self, shard: ShardId, entry: Entry, is_verified: bool) {
+        let seal = entry.context.clone();
+        if let Some(record) = to_record(entry)
+            && self.is_needed(shard, (record.epoch, record.seq))
+            && (is_verified || SealedRecord::new(shard, &record).matches(&seal))
         {
-            self.records.insert((shard, entry.index), entry);
+            self.records.insert((shard, record.seq), record);
         }
+    }
+
+    /// A damaged hash does no harm, because it matches no chunk.
+    fn add_hashes(&mut self, shard: ShardId, entry: Entry, is_verified: bool) {
+        let metadata = &self.summary.shards[usize::from(shard.0)].metadata;
+        let last = self.summary.shards[usize::from(shard.0)].last;
+        let term = if is_verified { entry.term } else { last };
+        if metadata.as_ref().is_some_and(|metadata| term > metadata.base.1) {
+            let hashes = self.hashes.entry(shard).or_default();
+            let index = hashes.len() as u64 + 1;
+            hashes.push(Entry { term, index, data: entry.data, ..Entry::new() });
+        }
+    }
+
+    fn add_sealed(&mut self, mut sealed: SealedRecord) {
+        let id = (sealed.shard, sealed.point.1);
+        if !self.is_needed(sealed.shard, sealed.point) || self.records.contains_key(&id) {
+            return;
+        }
+        if let Some(other) = self.remains.remove(&id) {
+            sealed.merge(&other);
+        }
+        if sealed.is_intact() {
+            self.records.insert(id, sealed.into_record());
+        } else {
+            self.remains.insert(id, sealed);
+        }
+    }
+
+    /// Whether a part of a lost record is left.
+    #[cfg(test)]
+    pub fn has_remains(&self, record: &(ShardId, u64)) -> bool {
+        self.remains.contains_key(record)
     }
 
     /// The records that are needed but unreadable.
@@ -94,7 +146,8 @@ impl SalvagedLog {
     /// Creates the log in `dir`, durably.
     pub fn write(mut self, dir: &DiskPath, options: &LogOptions) -> raft_engine::Result<()> {
         let engine = open_engine(dir, options)?;
-        let log_id = self.summary.log_id.to_be_bytes();
+        let id = self.summary.log_id;
+        let log_id = id.to_be_bytes();
         let mut batch = LogBatch::default();
         let mut add = |region, entry| -> raft_engine::Result<()> {
             batch.add_entries::<EngineEntries>(region, &[entry])?;
@@ -107,11 +160,14 @@ impl SalvagedLog {
         for (shard, expected) in self.summary.iter() {
             let Some(metadata) = &expected.metadata else { continue };
             for seq in metadata.base.1 + 1..=expected.last {
-                let found = self.records.remove(&(shard, seq));
-                add(
-                    region(shard),
-                    found.unwrap_or_else(|| lost_record((metadata.epoch_at(seq), seq))),
-                )?;
+                let entry = match self.records.remove(&(shard, seq)) {
+                    Some(record) => to_entry(shard, &record, Some(id)),
+                    None => {
+                        let remains = self.remains.remove(&(shard, seq)).map(|it| it.encode(id));
+                        lost_record((metadata.epoch_at(seq), seq), remains.unwrap_or_default())
+                    }
+                };
+                add(region(shard), entry)?;
             }
             for entry in self.hashes.remove(&shard).unwrap_or_default() {
                 add(hash_region(shard), entry)?;

@@ -30,10 +30,16 @@ pub enum LogStep<'a> {
     Summary,
 }
 
-pub fn add_step(batch: &mut LogBatch, step: &LogStep<'_>) -> raft_engine::Result<()> {
+/// With a `log_id`, records are sealed.
+pub fn add_step(
+    batch: &mut LogBatch,
+    step: &LogStep<'_>,
+    log_id: Option<u64>,
+) -> raft_engine::Result<()> {
     match step {
         LogStep::Entries(shard, records) => {
-            let entries: Vec<Entry> = records.iter().map(to_entry).collect();
+            let entries: Vec<Entry> =
+                records.iter().map(|record| to_entry(*shard, record, log_id)).collect();
             batch.add_entries::<EngineEntries>(region(*shard), &entries)?;
         }
         LogStep::Rewrite(shard, entries) => {

@@ -15,10 +15,10 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::verify::DamagedParts;
 use crate::store::diff::{page_offset, read_row_fragment};
 use crate::store::disk::{DiskPath, OpenMode, if_found, is_medium_error};
-use crate::store::error::{ReplicaFault, io_fault};
+use crate::store::error::io_fault;
 use crate::store::files::{file_name, read_at};
 use crate::store::shard::StoredShard;
-use crate::store::{RecordPoint, ShardRecord, ShardStore, StoreError, old_rows};
+use crate::store::{ShardStore, StoreError, old_rows};
 use crate::values::{
     ApplyFault, BOUND_BYTES, BOUNDS_PER_PAGE, BoundsFile, ChunkCopy, FileId, Restoration,
     ShardFileSystem, read_unless_damaged,
@@ -27,7 +27,7 @@ use crate::values::{
 const CHUNK_LEN: usize = CHUNK as usize;
 
 /// The bytes of a part and, for a chunk, the record that wrote it.
-type FoundPart = Option<(Vec<u8>, u64)>;
+pub(super) type FoundPart = Option<(Vec<u8>, u64)>;
 
 impl ShardStore {
     /// Answers a [`Fetch`](faasm_wire::state::repair::RepairRequest::Fetch). `written` is `None` if
@@ -39,6 +39,8 @@ impl ShardStore {
         written: Option<u64>,
     ) -> Result<(Vec<PartCopy>, Bytes), StoreError> {
         let is_catching_up = match (written, self.lock_replayed(shard)) {
+            // The lookup itself fails if this replica can do better later.
+            _ if matches!(parts, StoredParts::DamagedRecord { .. }) => false,
             (None, _) => false,
             (Some(written), Ok(replica)) => replica.values.applied < written,
             // A damaged replica will be restored or rebuilt.
@@ -58,6 +60,9 @@ impl ShardStore {
                 vec![self.find_fragment(shard, *call, *hash, &dirs)]
             }
             StoredParts::Record { epoch, seq } => vec![self.find_record(shard, (*epoch, *seq))],
+            StoredParts::DamagedRecord { epoch, seq } => {
+                vec![self.find_damaged_record(shard, (*epoch, *seq))]
+            }
         };
         let mut body = BytesMut::new();
         let describe = |found: Result<FoundPart, StoreError>| match found {
@@ -174,19 +179,6 @@ impl ShardStore {
         }
     }
 
-    /// Records with the same epoch and sequence number are identical in all logs.
-    fn find_record(
-        &self,
-        shard: ShardId,
-        (epoch, seq): RecordPoint,
-    ) -> Result<FoundPart, StoreError> {
-        if !self.log.span(shard).is_some_and(|(first, last)| (first..=last).contains(&seq)) {
-            return Ok(None);
-        }
-        let record = self.log.read(shard, seq, seq + 1, 0)?.pop();
-        Ok(record.filter(|record| record.epoch == epoch).map(|record| (record.body.to_vec(), 0)))
-    }
-
     /// Restores pages from the copies that one replica has sent, and makes that durable. Each copy
     /// has its position in `damaged`, and the record that wrote it.
     pub fn restore(
@@ -212,32 +204,6 @@ impl ShardStore {
         file.map_or(Ok(()), |file| file.sync_data())
             .map_err(|error| failed(io_fault("failed to sync a repaired file", &error)))?;
         Ok(results)
-    }
-
-    /// The first `max` records that the replica awaits from others, because its log has lost them.
-    pub fn lost_records(&self, shard: ShardId, max: usize) -> Result<Vec<RecordPoint>, StoreError> {
-        let Some(ReplicaFault::LostRecord(first)) = self.shard(shard)?.lock().fault else {
-            return Ok(Vec::new());
-        };
-        let last = self.log_state(shard)?.lock().last;
-        self.log.lost_records(shard, first..last + 1, max)
-    }
-
-    /// Fills in lost records. The replica must then be [reloaded](Self::reload).
-    pub fn restore_records(
-        &self,
-        shard: ShardId,
-        records: &[ShardRecord],
-    ) -> Result<(), StoreError> {
-        let mut replica = self.shard(shard)?.lock();
-        // A rebuild may have begun in the meantime.
-        if let Some(ReplicaFault::LostRecord(first)) = replica.fault {
-            let _writer = self.writer.lock();
-            let last = self.log_state(shard)?.lock().last;
-            self.log.restore_records(shard, first..last + 1, records)?;
-            replica.fault = Some(ReplicaFault::RecordsRestored);
-        }
-        Ok(())
     }
 }
 

@@ -10,6 +10,7 @@
 
 mod copies;
 mod metadata;
+mod records;
 mod schedule;
 mod verify;
 

@@ -129,6 +129,6 @@ fn a_log_file_whose_header_the_engine_has_replaced_is_intact() {
     node.write("a", push(&[(0, b"value")])).unwrap();
     assert_eq!(fs::read(left_by_crash).unwrap()[60], 1, "the file should have format version 1");
 
-    assert_eq!(unreadable_records(&DiskPath::os(dir.path().to_owned())).unwrap(), []);
+    assert_eq!(unreadable_records(&DiskPath::os(dir.path().to_owned()), true).unwrap(), []);
     assert_eq!(node.restart().bytes("a"), b"value");
 }

@@ -288,6 +288,8 @@ pub fn damage_log_after(dir: &Path, payload: &[u8]) {
     let path = dir.join("log/0000000000000001.raftlog");
     let mut log = std::fs::read(&path).unwrap();
     let at = log.windows(payload.len()).position(|bytes| bytes == payload).unwrap();
-    log[at + payload.len() + 12] ^= 1;
+    let key = b"commits";
+    let distance = log[at..].windows(key.len()).position(|bytes| bytes == key).unwrap();
+    log[at + distance] ^= 1;
     std::fs::write(path, log).unwrap();
 }
