@@ -6,7 +6,7 @@ use futures_util::StreamExt;
 
 use super::metrics::REPAIRED_PARTS;
 use super::restore::ReplicaRepair;
-use crate::store::{RecordPoint, SealedRecord, ShardRecord, StoreError};
+use crate::store::{CheckedRecord, RecordPoint, ShardRecord, StoreError};
 
 /// The most records that one attempt restores.
 const MAX_RESTORED_RECORDS: usize = 4_096;
@@ -67,7 +67,7 @@ impl ReplicaRepair {
                 only_part(self.fetch([node].into(), &parts, 0).next().await.flatten());
             is_final &= copy != PartCopy::Unknown || !entry.in_sync.contains(&node);
             let found =
-                SealedRecord::decode(&body).filter(|it| (it.shard, it.point) == (shard, point));
+                CheckedRecord::decode(&body).filter(|it| (it.shard, it.point) == (shard, point));
             match (&mut best, found) {
                 (Some(best), Some(found)) => best.merge(&found),
                 (None, found) => best = found,
@@ -78,7 +78,7 @@ impl ReplicaRepair {
         if best.as_ref().is_some_and(|record| !record.is_intact()) {
             tracing::error!(%shard, seq, "no node has an intact copy of a part of a logged write");
         }
-        Ok(best.map(SealedRecord::into_record))
+        Ok(best.map(CheckedRecord::into_record))
     }
 }
 

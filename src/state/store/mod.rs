@@ -77,7 +77,7 @@ pub use checkpoint::{CheckpointRun, CheckpointStep, CheckpointSummary, Compacted
 pub use diff::UnreplayedData;
 use disk::{DiskFile, DiskPath};
 pub use error::StoreError;
-pub use log::{LogFileSizes, RecordPoint, SealedRecord, ShardRecord};
+pub use log::{CheckedRecord, LogFileSizes, RecordPoint, SUMMARY_FILE, ShardRecord};
 pub use quarantine::QuarantineRelease;
 pub use removal::{DeletionProof, OldReplica};
 pub use repair::{DamagedParts, VerifyFindings, VerifyScope};

@@ -253,3 +253,52 @@ fn compaction_waits_for_a_node_that_may_have_the_only_intact_copy() {
         assert_reads(&cluster, node, "/v1/files/alice/broken", &bytes);
     }
 }
+
+/// Kills all nodes just after a write, and flips one bit of that write in the log of each. The
+/// neighbours are in the same shard.
+fn damage_logged_write(cluster: &Processes, distances: &[usize]) -> Vec<(String, Vec<u8>)> {
+    let shard_of = |key: &str| StateKey { user: "alice".into(), key: key.into() }.shard();
+    let names = (0..).map(|number| format!("neighbour{number}"));
+    let mut names: Vec<_> = names.filter(|it| shard_of(it) == shard_of("hit")).take(2).collect();
+    names.insert(1, "hit".into());
+    let items: Vec<_> = names
+        .iter()
+        .map(|name| (format!("/v1/state/alice/{name}"), content(name, 70_000)))
+        .collect();
+    items.iter().for_each(|(path, bytes)| store(cluster, path, bytes));
+    (1..=distances.len()).for_each(|node| cluster.kill(node));
+    let start = content("hit", 64);
+    for (node, distance) in (1..).zip(distances) {
+        let dir = cluster.dir().join(format!("n{node}/state/log"));
+        let found = files(&dir, &|_| true).into_iter().find_map(|path| {
+            let bytes = std::fs::read(&path).ok()?;
+            Some((bytes.windows(start.len()).position(|window| window == start)?, path))
+        });
+        let (at, path) = found.expect("the write should be in the log");
+        flip(&path, (at + distance) as u64);
+    }
+    cluster.restart();
+    items
+}
+
+#[test]
+fn a_logged_write_that_is_damaged_differently_on_every_node_is_restored() {
+    let cluster = Processes::up(3);
+    wait_in_sync(&cluster);
+    for (path, bytes) in damage_logged_write(&cluster, &[20_000, 40_000, 60_000]) {
+        assert_reads(&cluster, 1, &path, &bytes);
+    }
+}
+
+#[test]
+fn a_logged_write_that_is_damaged_on_the_only_node_fails_alone() {
+    let cluster = Processes::up(1);
+    for (path, bytes) in damage_logged_write(&cluster, &[20_000]) {
+        if path.ends_with("/hit") {
+            assert_damaged(&cluster, &path, "alice/hit");
+            store(&cluster, &path, &bytes);
+        }
+        assert_reads(&cluster, 1, &path, &bytes);
+    }
+    cluster.run_ok(&["shards", "verify"]);
+}

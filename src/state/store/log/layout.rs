@@ -6,7 +6,7 @@ use raft::eraftpb::Entry;
 use raft_engine::MessageExt;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::seal::SealedRecord;
+use super::trailer::CheckedRecord;
 
 pub const KEY_METADATA: &[u8] = b"shard";
 /// The number of the last commit. Logs of earlier releases do not have it.
@@ -92,9 +92,10 @@ impl MessageExt for EngineEntries {
     }
 }
 
-/// Seals the record if the log has an id.
+/// Adds a trailer if the log has an id.
 pub fn to_entry(shard: ShardId, record: &ShardRecord, log_id: Option<u64>) -> Entry {
-    let context = log_id.map(|id| SealedRecord::new(shard, record).seal(id)).unwrap_or_default();
+    let context =
+        log_id.map(|id| CheckedRecord::new(shard, record).trailer(id)).unwrap_or_default();
     Entry {
         term: record.epoch,
         index: record.seq,
@@ -110,15 +111,15 @@ pub fn to_record(entry: Entry) -> Option<ShardRecord> {
     (entry.context != LOST_RECORD).then_some(record)
 }
 
-/// The placeholder of a lost record. `remains` is an encoded [`SealedRecord`], or empty.
+/// The placeholder of a lost record. `remains` is an encoded [`CheckedRecord`], or empty.
 pub fn lost_record((epoch, seq): RecordPoint, remains: Bytes) -> Entry {
     let context = Bytes::from_static(LOST_RECORD);
     Entry { term: epoch, index: seq, data: remains, context, ..Entry::new() }
 }
 
 /// What a placeholder has of its record.
-pub fn remains_of(entry: &Entry) -> Option<SealedRecord> {
-    (entry.context == LOST_RECORD).then(|| SealedRecord::decode(&entry.data))?
+pub fn remains_of(entry: &Entry) -> Option<CheckedRecord> {
+    (entry.context == LOST_RECORD).then(|| CheckedRecord::decode(&entry.data))?
 }
 
 /// The region of a shard's records and metadata.

@@ -9,7 +9,7 @@
 //!
 //! From protocol version 14 on, a `summary` also says what the log should contain. A start then
 //! compares the two (`inspection`, `batches`), and replaces a damaged log by what is readable of it
-//! (`salvage`, `seal`).
+//! (`salvage`, `trailer`).
 
 mod batches;
 pub mod copy;
@@ -18,9 +18,9 @@ pub mod hashes;
 pub mod inspection;
 mod layout;
 pub mod salvage;
-mod seal;
 mod steps;
 mod summary;
+mod trailer;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -45,11 +45,11 @@ use self::layout::{
     remains_of, to_entry, to_record,
 };
 pub use self::layout::{RecordPoint, ShardLogMetadata, ShardRecord};
-pub use self::seal::SealedRecord;
 pub use self::steps::LogStep;
 use self::steps::{add_step, add_summary, advance, summarize};
 pub use self::summary::SUMMARY_FILE;
 use self::summary::{LogSummary, SummaryFile};
+pub use self::trailer::CheckedRecord;
 use super::StoreError;
 use super::disk::{DiskPath, OpenMode, is_medium_error};
 use crate::values::LoggedHash;
@@ -407,7 +407,7 @@ impl ShardLog {
         &self,
         shard: ShardId,
         (epoch, seq): RecordPoint,
-    ) -> Result<Option<SealedRecord>, StoreError> {
+    ) -> Result<Option<CheckedRecord>, StoreError> {
         let entries = self.read_entries(shard, region(shard), seq..seq + 1, 0)?;
         Ok(entries.iter().filter(|entry| entry.term == epoch).find_map(remains_of))
     }

@@ -18,8 +18,8 @@ use super::layout::{
     EngineEntries, KEY_COMMITS, KEY_LOG_ID, KEY_METADATA, KEY_SUMMARY, NODE_REGION, RecordPoint,
     ShardRecord, hash_region, lost_record, region, shard_of, shard_of_hashes, to_entry, to_record,
 };
-use super::seal::SealedRecord;
 use super::summary::LogSummary;
+use super::trailer::CheckedRecord;
 use super::{FORMAT, KEY_FORMAT, LogOptions, open_engine};
 use crate::store::disk::DiskPath;
 
@@ -31,7 +31,7 @@ pub struct SalvagedLog {
     summary: LogSummary,
     records: BTreeMap<(ShardId, u64), ShardRecord>,
     /// The needed records whose payloads are partly damaged.
-    remains: BTreeMap<(ShardId, u64), SealedRecord>,
+    remains: BTreeMap<(ShardId, u64), CheckedRecord>,
     hashes: BTreeMap<ShardId, Vec<Entry>>,
 }
 
@@ -64,7 +64,7 @@ impl SalvagedLog {
                 break;
             }
             let file = LogFileContents::read(dir, name)?;
-            SealedRecord::find_all(&file.bytes, log_id).for_each(|it| salvaged.add_sealed(it));
+            CheckedRecord::find_all(&file.bytes, log_id).for_each(|it| salvaged.add_checked(it));
         }
         Ok(salvaged)
     }
@@ -92,10 +92,10 @@ impl SalvagedLog {
     }
 
     fn add_record(&mut self, shard: ShardId, entry: Entry, is_verified: bool) {
-        let seal = entry.context.clone();
+        let trailer = entry.context.clone();
         if let Some(record) = to_record(entry)
             && self.is_needed(shard, (record.epoch, record.seq))
-            && (is_verified || SealedRecord::new(shard, &record).matches(&seal))
+            && (is_verified || CheckedRecord::new(shard, &record).matches(&trailer))
         {
             self.records.insert((shard, record.seq), record);
         }
@@ -113,18 +113,18 @@ impl SalvagedLog {
         }
     }
 
-    fn add_sealed(&mut self, mut sealed: SealedRecord) {
-        let id = (sealed.shard, sealed.point.1);
-        if !self.is_needed(sealed.shard, sealed.point) || self.records.contains_key(&id) {
+    fn add_checked(&mut self, mut checked: CheckedRecord) {
+        let id = (checked.shard, checked.point.1);
+        if !self.is_needed(checked.shard, checked.point) || self.records.contains_key(&id) {
             return;
         }
         if let Some(other) = self.remains.remove(&id) {
-            sealed.merge(&other);
+            checked.merge(&other);
         }
-        if sealed.is_intact() {
-            self.records.insert(id, sealed.into_record());
+        if checked.is_intact() {
+            self.records.insert(id, checked.into_record());
         } else {
-            self.remains.insert(id, sealed);
+            self.remains.insert(id, checked);
         }
     }
 

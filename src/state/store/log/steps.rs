@@ -30,7 +30,7 @@ pub enum LogStep<'a> {
     Summary,
 }
 
-/// With a `log_id`, records are sealed.
+/// With a `log_id`, records get trailers.
 pub fn add_step(
     batch: &mut LogBatch,
     step: &LogStep<'_>,

@@ -4,7 +4,7 @@ use faasm_wire::state::shards::ShardId;
 
 use super::copies::FoundPart;
 use crate::store::error::ReplicaFault;
-use crate::store::{RecordPoint, ReplicaTrust, SealedRecord, ShardRecord, ShardStore, StoreError};
+use crate::store::{CheckedRecord, RecordPoint, ReplicaTrust, ShardRecord, ShardStore, StoreError};
 
 impl ShardStore {
     fn is_in_log(&self, shard: ShardId, seq: u64) -> bool {
@@ -30,7 +30,7 @@ impl ShardStore {
         &self,
         shard: ShardId,
         point: RecordPoint,
-    ) -> Result<Option<SealedRecord>, StoreError> {
+    ) -> Result<Option<CheckedRecord>, StoreError> {
         if self.is_in_log(shard, point.1) {
             self.log.damaged_record(shard, point)
         } else {

@@ -1,9 +1,9 @@
-//! The *seal* of a record, which confines damage in the log to the blocks that it hits.
+//! The *trailer* of a record, which confines damage in the log to the blocks that it hits.
 //!
 //! The engine has one checksum for all records of a commit. From protocol version 14 on, each record
-//! is therefore followed by a seal, which has its position, a second copy of its head, and a
-//! checksum for each block of its payload. A seal starts with the log's id, so it can be found
-//! without the engine's index. Users cannot know that id, so a value cannot pass for a seal.
+//! is therefore followed by a trailer, which has its position, a second copy of its head, and a
+//! checksum for each block of its payload. A trailer starts with the log's id, so it can be found
+//! without the engine's index. Users cannot know that id, so a value cannot pass for a trailer.
 
 use std::ops::Range;
 
@@ -18,12 +18,12 @@ use crate::values::ShardChangeRecord;
 
 const BLOCK_BYTES: usize = 4_096;
 const WORD_BYTES: usize = size_of::<u64>();
-/// A seal starts with the log's id and the checksum of its contents.
+/// A trailer starts with the log's id and the checksum of its contents.
 const CONTENTS_OFFSET: usize = 2 * WORD_BYTES;
 
-/// A record with its seal. Some blocks of the payload may be damaged.
+/// A record with its trailer. Some blocks of the payload may be damaged.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SealedRecord {
+pub struct CheckedRecord {
     pub shard: ShardId,
     pub point: RecordPoint,
     head: Bytes,
@@ -31,7 +31,7 @@ pub struct SealedRecord {
     checksums: Vec<u64>,
 }
 
-impl SealedRecord {
+impl CheckedRecord {
     pub fn new(shard: ShardId, record: &ShardRecord) -> Self {
         let mut payload = record.body.clone();
         let head = payload.split_to(ShardChangeRecord::head_len(&payload));
@@ -39,47 +39,47 @@ impl SealedRecord {
         Self { shard, point: (record.epoch, record.seq), head, payload, checksums }
     }
 
-    /// The seal, as the log with this id stores it.
-    pub fn seal(&self, log_id: u64) -> Bytes {
+    /// The trailer, as the log with this id stores it.
+    pub fn trailer(&self, log_id: u64) -> Bytes {
         let (epoch, seq) = self.point;
         let lengths = [self.head.len() as u64, self.payload.len() as u64];
         let words = [log_id, 0, u64::from(self.shard.0), epoch, seq, lengths[0], lengths[1]];
-        let mut seal =
+        let mut trailer =
             Vec::with_capacity((words.len() + self.checksums.len()) * WORD_BYTES + self.head.len());
         for word in words.iter().chain(&self.checksums) {
-            seal.extend_from_slice(&word.to_le_bytes());
+            trailer.extend_from_slice(&word.to_le_bytes());
         }
-        seal.extend_from_slice(&self.head);
-        let checksum = xxh3_64(&seal[CONTENTS_OFFSET..]);
-        seal[WORD_BYTES..CONTENTS_OFFSET].copy_from_slice(&checksum.to_le_bytes());
-        seal.into()
+        trailer.extend_from_slice(&self.head);
+        let checksum = xxh3_64(&trailer[CONTENTS_OFFSET..]);
+        trailer[WORD_BYTES..CONTENTS_OFFSET].copy_from_slice(&checksum.to_le_bytes());
+        trailer.into()
     }
 
-    /// Whether `seal` is this record's, even if either its checksum or its contents are damaged.
-    pub fn matches(&self, seal: &[u8]) -> bool {
-        let own = self.seal(0);
+    /// Whether `trailer` is this record's, even if either its checksum or its contents are damaged.
+    pub fn matches(&self, trailer: &[u8]) -> bool {
+        let own = self.trailer(0);
         let checksum = WORD_BYTES..CONTENTS_OFFSET;
-        own.get(checksum.clone()) == seal.get(checksum)
-            || own.get(CONTENTS_OFFSET..) == seal.get(CONTENTS_OFFSET..)
+        own.get(checksum.clone()) == trailer.get(checksum)
+            || own.get(CONTENTS_OFFSET..) == trailer.get(CONTENTS_OFFSET..)
     }
 
-    /// Finds the records in a file of the log whose seals are intact.
+    /// Finds the records in a file of the log whose trailers are intact.
     pub fn find_all(file: &[u8], log_id: u64) -> impl Iterator<Item = Self> {
         let marker = log_id.to_le_bytes();
         let starts = file.windows(WORD_BYTES).enumerate().filter(move |(_, it)| **it == marker);
         starts.filter_map(|(start, _)| {
-            Self::from_seal(&file[start..], |seal_len, payload_len| {
-                // In an encoded entry, only the seal's tag and length lie between the two.
-                let framing = 1 + (seal_len.ilog2() / 7 + 1) as usize;
+            Self::from_trailer(&file[start..], |trailer_len, payload_len| {
+                // In an encoded entry, only the trailer's tag and length lie between the two.
+                let framing = 1 + (trailer_len.ilog2() / 7 + 1) as usize;
                 let end = start.checked_sub(framing)?;
                 Some(Bytes::copy_from_slice(&file[end.checked_sub(payload_len)?..end]))
             })
         })
     }
 
-    /// Decodes the seal at the start of `bytes`. `find_payload` gets the lengths of the seal and of
+    /// Decodes the trailer at the start of `bytes`. `find_payload` gets the lengths of the trailer and of
     /// the payload.
-    fn from_seal(
+    fn from_trailer(
         bytes: &[u8],
         find_payload: impl FnOnce(usize, usize) -> Option<Bytes>,
     ) -> Option<Self> {
@@ -91,15 +91,15 @@ impl SealedRecord {
         let checksums = rest.get(..payload_len.div_ceil(BLOCK_BYTES))?;
         let head_start = (fields.len() + checksums.len()) * WORD_BYTES;
         let head = bytes[head_start..].get(..usize::try_from(head_len).ok()?)?;
-        let seal_len = head_start + head.len();
-        if xxh3_64(&bytes[CONTENTS_OFFSET..seal_len]) != checksum {
+        let trailer_len = head_start + head.len();
+        if xxh3_64(&bytes[CONTENTS_OFFSET..trailer_len]) != checksum {
             return None;
         }
         Some(Self {
             shard: ShardId(u16::try_from(shard).ok()?),
             point: (epoch, seq),
             head: Bytes::copy_from_slice(head),
-            payload: find_payload(seal_len, payload_len)?,
+            payload: find_payload(trailer_len, payload_len)?,
             checksums: checksums.iter().copied().map(u64::from_le_bytes).collect(),
         })
     }
@@ -107,13 +107,13 @@ impl SealedRecord {
     /// Encodes the record as the log does, so that [`Self::find_all`] finds it again.
     pub fn encode(&self, log_id: u64) -> Bytes {
         let entry =
-            Entry { data: self.payload.clone(), context: self.seal(log_id), ..Entry::new() };
+            Entry { data: self.payload.clone(), context: self.trailer(log_id), ..Entry::new() };
         entry.write_to_bytes().expect("an entry should be encodable").into()
     }
 
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let Entry { data, context, .. } = Entry::parse_from_bytes(bytes).ok()?;
-        Self::from_seal(&context, |_, len| (data.len() == len).then_some(data))
+        Self::from_trailer(&context, |_, len| (data.len() == len).then_some(data))
     }
 
     /// The damaged blocks of the payload.
@@ -129,7 +129,7 @@ impl SealedRecord {
 
     /// Replaces the damaged blocks by those of another copy of the same record.
     pub fn merge(&mut self, other: &Self) {
-        if self.seal(0) == other.seal(0) {
+        if self.trailer(0) == other.trailer(0) {
             let mut payload = self.payload.to_vec();
             for block in self.damaged() {
                 payload[block.clone()].copy_from_slice(&other.payload[block]);
@@ -164,17 +164,17 @@ mod tests {
         to_entry(SHARD, record, Some(LOG_ID)).write_to_bytes().unwrap()
     }
 
-    fn find(file: &[u8]) -> Option<SealedRecord> {
-        SealedRecord::find_all(file, LOG_ID).next()
+    fn find(file: &[u8]) -> Option<CheckedRecord> {
+        CheckedRecord::find_all(file, LOG_ID).next()
     }
 
     #[test]
-    fn a_record_of_any_size_is_found_by_its_seal() {
+    fn a_record_of_any_size_is_found_by_its_trailer() {
         let empty = ShardRecord { body: Bytes::new(), ..record(0) };
         for record in [empty, record(0), record(1), record(4_096), record(9 << 20)] {
             let found = find(&stored(&record)).unwrap();
             assert_eq!(find(&found.encode(LOG_ID)).as_ref(), Some(&found));
-            assert_eq!(SealedRecord::decode(&found.encode(7)).as_ref(), Some(&found));
+            assert_eq!(CheckedRecord::decode(&found.encode(7)).as_ref(), Some(&found));
             assert_eq!((found.shard, found.into_record()), (SHARD, record));
         }
     }
@@ -194,9 +194,12 @@ mod tests {
                     damaged_payloads += 1;
                 }
                 None => {
-                    let seal = Entry::parse_from_bytes(&file).unwrap().context;
-                    assert!(SealedRecord::new(SHARD, &record).matches(&seal), "byte {at}");
-                    assert!(!SealedRecord::new(ShardId(4), &record).matches(&seal), "byte {at}");
+                    let trailer = Entry::parse_from_bytes(&file).unwrap().context;
+                    assert!(CheckedRecord::new(SHARD, &record).matches(&trailer), "byte {at}");
+                    assert!(
+                        !CheckedRecord::new(ShardId(4), &record).matches(&trailer),
+                        "byte {at}"
+                    );
                 }
             }
         }
