@@ -11,11 +11,12 @@ use std::time::Duration;
 
 use faasm_consensus::membership::identity::replace_atomically;
 use faasm_state::State;
+use faasm_state::store::SUMMARY_FILE;
 use faasm_types::id::{ClusterId, Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 
-use super::contents::{STATE_LOG, STATE_VALUES};
+use super::contents::{STATE_LOG, STATE_VALUES, exists};
 use super::error::{StoreCheckError, io_error};
 use crate::{BLOBS_DIR, RAFT_DIR, STATE_DIR};
 
@@ -38,6 +39,16 @@ struct StoreLabel {
     node: u64,
     incarnation: u64,
     renewals: u64,
+    /// Without it, a flipped bit would make the store look foreign, older or newer.
+    checksum: String,
+}
+
+impl StoreLabel {
+    fn expected_checksum(&self) -> String {
+        let Self { format, cluster, node, incarnation, renewals, .. } = self;
+        let fields = format!("{format} {cluster} {node} {incarnation} {renewals}");
+        blake3::hash(fields.as_bytes()).to_hex()[..16].to_owned()
+    }
 }
 
 /// When a label was written. A greater one is newer.
@@ -111,11 +122,17 @@ fn label_path(dir: &Path, store: &str) -> PathBuf {
 
 fn read_label(dir: &Path, store: &str) -> Result<FoundLabel, StoreCheckError> {
     let path = label_path(dir, store);
-    match fs::read(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(FoundLabel::Missing),
-        bytes => Ok(serde_json::from_slice(&bytes.map_err(io_error(&path))?)
-            .map_or(FoundLabel::Damaged, FoundLabel::Intact)),
-    }
+    let bytes = match fs::read(&path) {
+        // No release without labels writes a summary, so such a state has only lost its label.
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            let was_labeled = store == STATE_DIR && exists(&dir.join(store).join(SUMMARY_FILE))?;
+            return Ok(if was_labeled { FoundLabel::Damaged } else { FoundLabel::Missing });
+        }
+        read => read.map_err(io_error(&path))?,
+    };
+    let label = serde_json::from_slice::<StoreLabel>(&bytes).ok();
+    let label = label.filter(|label| label.checksum == label.expected_checksum());
+    Ok(label.map_or(FoundLabel::Damaged, FoundLabel::Intact))
 }
 
 /// Writes the labels of a running node. A failure is only logged, because a node with a full disk
@@ -174,13 +191,16 @@ impl StoreLabeler {
         for created in [state.join(STATE_LOG), state.join(STATE_VALUES), state, raft, dir.clone()] {
             File::open(created)?.sync_all()?;
         }
-        let text = serde_json::to_vec(&StoreLabel {
+        let mut label = StoreLabel {
             format: FORMAT,
             cluster: self.cluster.to_string(),
             node: self.me.0,
             incarnation: self.incarnation.0,
             renewals,
-        })?;
+            checksum: String::new(),
+        };
+        label.checksum = label.expected_checksum();
+        let text = serde_json::to_vec(&label)?;
         let write = |store| replace_atomically(&dir.join(store), &label_path(dir, store), &text);
         LABELED.into_iter().try_for_each(write)
     }
@@ -231,6 +251,33 @@ mod tests {
             assert_eq!(read(&labeler).is_raft_older(), copied.contains(&RAFT_DIR), "{copied:?}");
             assert_eq!(read(&labeler).is_state_older(), copied.contains(&STATE_DIR), "{copied:?}");
         }
+    }
+
+    #[test]
+    fn a_damaged_label_makes_no_store_foreign_or_older() {
+        let dir = tempfile::tempdir().unwrap();
+        let labeler = labeled(dir.path());
+        for path in LABELED.map(|store| label_path(dir.path(), store)) {
+            let intact = fs::read(&path).unwrap();
+            for at in 0..intact.len() {
+                let mut damaged = intact.clone();
+                damaged[at] ^= 1;
+                fs::write(&path, damaged).unwrap();
+                let labels = read(&labeler);
+                assert!(!labels.is_raft_older() && !labels.is_state_older(), "{path:?} at {at}");
+            }
+            fs::write(&path, intact).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_state_without_a_label_is_older_only_if_a_release_without_labels_wrote_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let labeler = labeled(dir.path());
+        fs::remove_file(label_path(dir.path(), STATE_DIR)).unwrap();
+        assert!(read(&labeler).is_state_older());
+        fs::write(dir.path().join(STATE_DIR).join(SUMMARY_FILE), "").unwrap();
+        assert!(!read(&labeler).is_state_older());
     }
 
     #[test]
