@@ -17,7 +17,7 @@ pub enum FileError {
     NotEmpty,
     #[error("no space left")]
     NoSpace,
-    #[error("the user's storage quota is exhausted")]
+    #[error("the user's storage quota is exhausted, or a node has reached state.metadata_bytes")]
     Quota,
     #[error("file too large")]
     TooLarge,

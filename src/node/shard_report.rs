@@ -43,7 +43,7 @@ pub struct DamagedShard {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct LostItem {
-    /// `value`, `actor`, `job`, `file data` or `durable call`.
+    /// `value`, `actor`, `job`, `file data`, `all files of` (a user) or `durable call`.
     pub kind: &'static str,
     pub name: String,
 }
@@ -80,7 +80,13 @@ impl LostItem {
         } else if let Some(name) = key.key.strip_prefix(JOB_HEADER_PREFIX) {
             ("job", name)
         } else if let Some(name) = key.key.strip_prefix(FILE_KEY_PREFIX) {
-            ("file data", name)
+            match name.strip_prefix("home/") {
+                // The log has the directories.
+                Some(value) if value.starts_with("log-") => {
+                    return Self { kind: "all files of", name: key.user.clone() };
+                }
+                _ => ("file data", name),
+            }
         } else {
             ("value", key.key.as_str())
         };
@@ -93,6 +99,19 @@ mod tests {
     use faasm_state::store::offline::SalvageReport;
 
     use super::*;
+
+    #[test]
+    fn the_log_of_a_file_tree_stands_for_all_files() {
+        let item = |name| {
+            LostItem::of_key(&StateKey {
+                user: "alice".into(),
+                key: format!("{FILE_KEY_PREFIX}{name}"),
+            })
+        };
+        let all = LostItem { kind: "all files of", name: "alice".into() };
+        assert_eq!(item("home/log-0000000000000000"), all);
+        assert_eq!(item("home/piece-1-2-3").kind, "file data");
+    }
 
     #[test]
     fn shards_are_classified_by_the_nodes_replica() {

@@ -28,7 +28,8 @@ pub enum DataIdentityError {
     /// The directory belongs to another node or cluster.
     #[error(
         "{path} belongs to {found}, not to {expected}; use a different --data-dir, or start the \
-         node that the directory belongs to"
+         node that the directory belongs to. If the ids differ in only one character, the file is \
+         damaged; correct it"
     )]
     Foreign { path: PathBuf, found: String, expected: String },
     #[error(
@@ -100,9 +101,9 @@ fn read(path: &Path) -> std::io::Result<Option<String>> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         file => file?,
     };
-    let mut text = String::new();
-    file.take(MAX_FILE_BYTES).read_to_string(&mut text)?;
-    Ok(Some(text))
+    let mut bytes = Vec::new();
+    file.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
+    Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
 }
 
 fn parse(path: &Path, text: &str) -> Result<DataIdentity, DataIdentityError> {

@@ -24,8 +24,11 @@ pub enum VersionMarkerError {
 /// version. It must precede any other access to the directory.
 pub fn check(dir: &Path, build: ProtocolRange) -> Result<u16, VersionMarkerError> {
     let path = dir.join(FILE);
-    let version = match std::fs::read_to_string(&path) {
-        Ok(text) => text.trim().parse().map_err(|_| VersionMarkerError::Corrupt(path))?,
+    let version = match std::fs::read(&path) {
+        Ok(bytes) => {
+            let parsed = String::from_utf8_lossy(&bytes).trim().parse();
+            parsed.map_err(|_| VersionMarkerError::Corrupt(path))?
+        }
         Err(error) if error.kind() != ErrorKind::NotFound => {
             return Err(VersionMarkerError::Io(path, error));
         }

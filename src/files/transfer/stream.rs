@@ -73,8 +73,10 @@ impl FileSnapshot {
     }
 
     /// Reads a range, which must lie within the file. Fails with [`FileError::Unavailable`] if the
-    /// data of this version is no longer stored.
+    /// data of this version is no longer stored, and with [`FileError::Irreparable`] if the tree
+    /// still refers to that data.
     pub async fn read(&self, range: Range<u64>) -> Result<Bytes, FileError> {
+        let mut has_moved = false;
         for _ in 0..MAX_ATTEMPTS {
             let layout = self.layout.lock().clone();
             if let Some(bytes) = self.fetch(&layout, range.clone()).await? {
@@ -82,13 +84,14 @@ impl FileSnapshot {
             }
             self.mount.refresh().await?;
             match locate(&self.mount, self.metadata.inode) {
-                Ok((current, layout)) if self.is_prefix_of(&current) => {
-                    *self.layout.lock() = Arc::new(layout);
+                Ok((current, new)) if self.is_prefix_of(&current) => {
+                    has_moved |= (new.log, &new.extents) != (layout.log, &layout.extents);
+                    *self.layout.lock() = Arc::new(new);
                 }
-                _ => break,
+                _ => return Err(FileError::Unavailable),
             }
         }
-        Err(FileError::Unavailable)
+        Err(if has_moved { FileError::Unavailable } else { FileError::Irreparable })
     }
 
     /// Whether the file still begins with the snapshot's data: it is unchanged, or has only grown.

@@ -5,8 +5,8 @@
 pub enum IdentityError {
     #[error("failed to create the key or certificate: {0}")]
     Create(#[from] rcgen::Error),
-    #[error("failed to access {path}: {source}")]
-    File { path: String, source: std::io::Error },
+    #[error("failed to access {path}: {error}")]
+    File { path: String, error: std::io::Error },
     /// The directory already holds a CA. Overwriting it would lock out every node that it signed.
     #[error("{0} already exists; use that CA, or choose another directory")]
     Exists(String),

@@ -23,8 +23,7 @@ const JOURNAL_SEPARATOR: &str = "\n=== next file ===\n";
 
 /// Reads a certificate or a key.
 pub(crate) fn read(path: &Path) -> Result<String, IdentityError> {
-    pem::read(path)
-        .map_err(|source| IdentityError::File { path: path.display().to_string(), source })
+    pem::read(path).map_err(|error| IdentityError::File { path: path.display().to_string(), error })
 }
 
 /// Writes the node's new key, its certificate and the CA certificate to the journal.
@@ -39,7 +38,7 @@ pub(crate) fn apply_journal(dir: &Path) -> Result<(), IdentityError> {
     if !journal.exists() {
         return Ok(());
     }
-    let failed = |source| IdentityError::File { path: journal.display().to_string(), source };
+    let failed = |error| IdentityError::File { path: journal.display().to_string(), error };
     let text = text::read(&journal, MAX_JOURNAL_BYTES).map_err(failed)?;
     let parts: Vec<&str> = text.split(JOURNAL_SEPARATOR).collect();
     let [key, cert, ca] = parts.as_slice() else {
@@ -65,7 +64,7 @@ pub(crate) fn write_secret(path: &Path, text: &str) -> Result<(), IdentityError>
 /// Writes a temporary file with the final mode and renames it, so that a crash leaves either the
 /// old or the new file and a key is never readable by others.
 fn write_mode(path: &Path, text: &str, mode: u32) -> Result<(), IdentityError> {
-    let failed = |source| IdentityError::File { path: path.display().to_string(), source };
+    let failed = |error| IdentityError::File { path: path.display().to_string(), error };
     if let Some(dir) = path.parent() {
         fs::create_dir_all(dir).map_err(failed)?;
     }

@@ -115,8 +115,10 @@ fn lost_certificate_error(layout: &ClusterDirectory, node: NodeId) -> CliResult<
     }
     Ok(CliError::local(format!(
         "{} is missing, although the cluster was created with it. Nothing was changed. Put it \
-         back, or mount its disk. If it is lost for good, run `faasm recover` on the directory of \
-         another node, or create a new cluster in an empty directory and run `faasm restore`",
+         back, or mount its disk. If it is lost for good and a majority of the nodes is left, start \
+         those with `faasm node --config FILE --id ID --data-dir DIR`, and replace this one with \
+         `faasm node --join ADDR --replace {node}`. Otherwise run `faasm recover` on the directory \
+         of another node, or create a new cluster in an empty directory and run `faasm restore`",
         missing.display()
     )))
 }

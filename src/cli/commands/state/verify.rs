@@ -1,9 +1,9 @@
 //! `faasm shards verify`.
 
 use std::fmt::Display;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader, IsTerminal, Read};
 use std::sync::mpsc::{self, Receiver};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use faasm_api::damage::{VerificationView, VerifyProblemView};
 use faasm_terminal::progress::Progress;
@@ -18,6 +18,8 @@ use crate::{GlobalArgs, out};
 
 /// The node reports its progress twice a second, so one that is silent for this long is lost.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often the progress is printed if there is no terminal to show it on.
+const NOTE_INTERVAL: Duration = Duration::from_secs(2);
 
 pub fn run(globals: &GlobalArgs) -> CliResult<()> {
     let response = ClusterClient::find(globals)?.verify_shards()?;
@@ -32,7 +34,7 @@ pub fn run(globals: &GlobalArgs) -> CliResult<()> {
     }
     let message = format!(
         "{} damaged; start any nodes that are down and verify again, or replace or delete what is \
-         listed above",
+         listed above. The data of a deleted file is listed until its storage is freed",
         counted_as(result.damaged.len(), "item remains", "items remain")
     );
     Err(CliError::new(ExitCodes::Incomplete, message))
@@ -41,6 +43,7 @@ pub fn run(globals: &GlobalArgs) -> CliResult<()> {
 /// Shows the progress, and returns the result.
 fn follow(lines: &Receiver<io::Result<String>>) -> CliResult<VerificationView> {
     let progress = Progress::step("verifying the shards");
+    let mut noted_at = Instant::now();
     loop {
         let line = lines.recv_timeout(IDLE_TIMEOUT);
         let line = line.map_err(|_| interrupted("the node stopped sending"))?;
@@ -49,8 +52,12 @@ fn follow(lines: &Receiver<io::Result<String>>) -> CliResult<VerificationView> {
         if view.done {
             return Ok(view);
         }
-        let read = size(view.bytes);
-        progress.set_text(format!("verified {} of {SHARDS} shards, {read}", view.shards));
+        let text = format!("verified {} of {SHARDS} shards, {}", view.shards, size(view.bytes));
+        if !io::stderr().is_terminal() && noted_at.elapsed() >= NOTE_INTERVAL {
+            out::note(&text);
+            noted_at = Instant::now();
+        }
+        progress.set_text(text);
     }
 }
 
