@@ -206,10 +206,16 @@ impl TreeMount {
         Ok(())
     }
 
-    /// Whether a compaction has replaced damaged data that a file still lacks.
+    /// Whether a compaction has replaced damaged data that a file with a name still lacks.
     pub async fn has_lost_data(&self) -> Result<bool, FileError> {
         self.refresh().await?;
-        Ok(self.state.lock().replay.tree.usage().uses(PieceId::DAMAGED))
+        let tree = &self.state.lock().replay.tree;
+        let is_lost =
+            |extent: FileExtent| matches!(extent.source, ByteSource::Piece(PieceId::DAMAGED, _));
+        Ok(tree.usage().uses(PieceId::DAMAGED)
+            && tree
+                .files()
+                .any(|(file, extents)| tree.is_linked(file) && extents.iter().any(is_lost)))
     }
 
     /// Reads the extents of a pack one by one, and leaves the damaged ones out of `group` and
