@@ -68,18 +68,26 @@ pub async fn verify(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
 enum Finding {
     Shard(ShardId, ShardVerification),
     /// The users whose files lack data, which the intact replicas of their trees cannot show.
-    Files(Result<Vec<Name>, String>),
+    Files(Result<Vec<Name>, TreeSearchError>),
 }
 
-async fn users_with_lost_files(handles: NodeHandles) -> Result<Vec<Name>, String> {
+#[derive(Debug, thiserror::Error)]
+enum TreeSearchError {
+    #[error("failed to list the file trees: {0}")]
+    List(faasm_backup::BackupError),
+    #[error("failed to read the file tree of {0}: {1}")]
+    Read(Name, FileError),
+}
+
+async fn users_with_lost_files(handles: NodeHandles) -> Result<Vec<Name>, TreeSearchError> {
     let owners = faasm_backup::tree_owners(&handles).await;
     let mut found = Vec::new();
-    for user in owners.map_err(|error| format!("failed to list the file trees: {error}"))? {
+    for user in owners.map_err(TreeSearchError::List)? {
         match handles.files.user_tree(&user).has_lost_data().await {
             Ok(true) => found.push(user),
             // The shards have reported such damage.
             Ok(false) | Err(FileError::Damaged | FileError::Irreparable) => {}
-            Err(error) => return Err(format!("failed to read the file tree of {user}: {error}")),
+            Err(error) => return Err(TreeSearchError::Read(user, error)),
         }
     }
     Ok(found)
@@ -109,7 +117,9 @@ impl Verification {
             match joined {
                 Ok(Some(Ok(Finding::Shard(shard, result)))) => self.add(shard, &result),
                 Ok(Some(Ok(Finding::Files(Ok(users))))) => self.add_lost_files(&users),
-                Ok(Some(Ok(Finding::Files(Err(reason))))) => self.add_problem(reason, None),
+                Ok(Some(Ok(Finding::Files(Err(error))))) => {
+                    self.add_problem(error.to_string(), None)
+                }
                 Ok(Some(Err(error))) => self.add_problem(format!("internal error: {error}"), None),
                 // An unavailable shard would only delay the result, which is negative anyway.
                 Ok(None) if !self.has_started_files && self.view.problems.is_empty() => {

@@ -154,7 +154,7 @@ fn a_full_disk_on_one_node_is_reported_loses_nothing_and_recovers() {
 
 /// Only the log is on the small disk, so the reserve does not reject a write before it is logged.
 #[test]
-fn a_crash_after_a_failed_log_rotation_loses_nothing() {
+fn a_crash_after_failed_writes_to_the_log_loses_nothing() {
     let setup = r#"mount -t tmpfs -o size=32m none "$DIR""#;
     let Some(disk) = isolated(&["--map-root-user", "--mount"], setup) else { return };
     let (cluster, keys) = (Processes::up(1), keys());
@@ -167,16 +167,14 @@ fn a_crash_after_a_failed_log_rotation_loses_nothing() {
 
     let mut filler = tempfile::tempfile_in(&disk).unwrap();
     let large = vec![1; 900_000];
-    let has_rotation_failed = keys[2..14].iter().any(|key| {
+    let has_failed = keys[2..14].iter().any(|key| {
         // A failed write releases the log's preallocated space, so fill the disk each time.
         let error = std::io::copy(&mut std::io::repeat(0), &mut filler).unwrap_err();
         assert_eq!(error.kind(), std::io::ErrorKind::StorageFull);
         let response = cluster.request(1, &format!("PUT /v1/state/alice/{key}"), &large);
-        println!("{key}: {}", response.text());
-        let logs = files(&log, &|name| name.ends_with(".raftlog"));
-        logs.iter().any(|path| path.metadata().is_ok_and(|file| file.len() == 0))
+        response.status >= 300
     });
-    assert!(has_rotation_failed, "a rotation should have left an empty file");
+    assert!(has_failed, "a write should have found the disk full");
     drop(filler);
     // A replica that has failed on the full disk resumes after a delay.
     wait_for("the shard accepts writes", WAIT_TIMEOUT, || {
@@ -185,6 +183,8 @@ fn a_crash_after_a_failed_log_rotation_loses_nothing() {
     });
 
     one_node::kill(&cluster);
+    // Release 0.4 tried a new file after such a failure, and could leave it empty.
+    std::fs::write(log.join("0000000000000002.raftlog"), "").unwrap();
     cluster.restart();
     check(&cluster, 1, &keys[..2], 1);
 }

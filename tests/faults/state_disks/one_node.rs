@@ -23,20 +23,32 @@ fn remove_log_summary(cluster: &Processes, node: usize) {
     std::fs::remove_file(summary).expect("the log should have a summary");
 }
 
-/// Makes the log unusable from the batch that has this payload.
+/// Makes the log unusable from the batch that has this payload, by flipping a bit in its index.
 pub(super) fn damage_log_after(cluster: &Processes, node: usize, payload: &[u8]) {
-    damage_batch(cluster, node, payload);
+    let (path, at) = find_in_log(cluster, node, &[payload, b"commits"]);
+    flip(&path, at);
     remove_log_summary(cluster, node);
 }
 
-/// Flips a bit in the index of the batch that has this payload, in the state's newest log file.
-fn damage_batch(cluster: &Processes, node: usize, payload: &[u8]) {
+/// Flips a bit in a record's payload, and another in the checksum of its trailer.
+fn destroy_record(cluster: &Processes, node: usize, payload: &[u8]) {
+    let (path, at) = find_in_log(cluster, node, &[payload]);
+    flip(&path, at);
+    flip(&path, at + payload.len() as u64 + 12);
+}
+
+/// Finds each of the `texts` after the previous one in the state's newest log file. Returns that
+/// file, and the offset of the last text.
+pub(super) fn find_in_log(cluster: &Processes, node: usize, texts: &[&[u8]]) -> (PathBuf, u64) {
     let dir = cluster.dir().join(format!("n{node}/state/log"));
     let logs = files(&dir, &|name| name.ends_with(".raftlog"));
-    let newest = logs.iter().max().expect("the state has a log file");
-    let log = std::fs::read(newest).expect("the log file is readable");
-    let at = log.windows(payload.len()).position(|bytes| bytes == payload).expect("it is logged");
-    flip(newest, (at + payload.len() + 12) as u64);
+    let newest = logs.into_iter().max().expect("the state has a log file");
+    let log = std::fs::read(&newest).expect("the log file is readable");
+    let mut at = 0;
+    for text in texts {
+        at += log[at..].windows(text.len()).position(|bytes| bytes == *text).expect("it is logged");
+    }
+    (newest, at as u64)
 }
 
 /// The file of the value with these contents, once the node has written it.
@@ -95,7 +107,7 @@ fn a_damaged_log_costs_only_the_shard_whose_record_is_lost() {
     assert!(cluster.request(1, &format!("PUT /v1/state/alice/{}", lost[0]), mark).status < 300);
     put(&cluster, 1, intact, 2);
     kill(&cluster);
-    damage_batch(&cluster, 1, mark);
+    destroy_record(&cluster, 1, mark);
 
     cluster.restart();
     wait_until_served(&cluster, 1, intact);

@@ -228,7 +228,7 @@ fn a_file_that_is_damaged_in_the_log_of_its_tree_does_not_stop_compaction() {
     assert_names(&cluster.faasm(&["shards", "verify"]), INCOMPLETE, &["files of alice"]);
     store(&cluster, "/v1/files/alice/broken", b"replaced");
     assert_reads(&cluster, 1, "/v1/files/alice/broken", b"replaced");
-    cluster.run_ok(&["shards", "verify"]);
+    assert_names(&cluster.faasm(&["shards", "verify"]), 0, &["All replicas are intact"]);
 }
 
 #[test]
@@ -256,7 +256,7 @@ fn compaction_waits_for_a_node_that_may_have_the_only_intact_copy() {
 
 /// Kills all nodes just after a write, and flips one bit of that write in the log of each. The
 /// neighbours are in the same shard.
-fn damage_logged_write(cluster: &Processes, distances: &[usize]) -> Vec<(String, Vec<u8>)> {
+fn damage_logged_write(cluster: &Processes, distances: &[u64]) -> Vec<(String, Vec<u8>)> {
     let shard_of = |key: &str| StateKey { user: "alice".into(), key: key.into() }.shard();
     let names = (0..).map(|number| format!("neighbour{number}"));
     let mut names: Vec<_> = names.filter(|it| shard_of(it) == shard_of("hit")).take(2).collect();
@@ -266,16 +266,10 @@ fn damage_logged_write(cluster: &Processes, distances: &[usize]) -> Vec<(String,
         .map(|name| (format!("/v1/state/alice/{name}"), content(name, 70_000)))
         .collect();
     items.iter().for_each(|(path, bytes)| store(cluster, path, bytes));
-    (1..=distances.len()).for_each(|node| cluster.kill(node));
-    let start = content("hit", 64);
+    one_node::kill_all(cluster, distances.len());
     for (node, distance) in (1..).zip(distances) {
-        let dir = cluster.dir().join(format!("n{node}/state/log"));
-        let found = files(&dir, &|_| true).into_iter().find_map(|path| {
-            let bytes = std::fs::read(&path).ok()?;
-            Some((bytes.windows(start.len()).position(|window| window == start)?, path))
-        });
-        let (at, path) = found.expect("the write should be in the log");
-        flip(&path, (at + distance) as u64);
+        let (path, at) = one_node::find_in_log(cluster, node, &[&content("hit", 64)]);
+        flip(&path, at + distance);
     }
     cluster.restart();
     items
