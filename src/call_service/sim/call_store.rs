@@ -50,7 +50,7 @@ impl SimRows {
 
     fn change(&mut self, change: &RowChange, body: &Bytes) {
         self.seq += 1;
-        self.rows.apply(self.seq, change, body, &mut self.files).expect("it is applied");
+        self.rows.apply(self.seq, change, (body, true), &mut self.files).expect("it is applied");
     }
 }
 
