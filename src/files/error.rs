@@ -17,7 +17,7 @@ pub enum FileError {
     NotEmpty,
     #[error("no space left")]
     NoSpace,
-    #[error("the user's storage quota is exhausted, or a node has reached state.metadata_bytes")]
+    #[error("the user's storage quota is exhausted, or a node has reached its metadata limit")]
     Quota,
     #[error("file too large")]
     TooLarge,

@@ -28,8 +28,8 @@ pub enum DataIdentityError {
     /// The directory belongs to another node or cluster.
     #[error(
         "{path} belongs to {found}, not to {expected}; use a different --data-dir, or start the \
-         node that the directory belongs to. If the ids differ in only one character, the file is \
-         damaged; correct it"
+         node that the directory belongs to. If the node is the same and only one character of \
+         the cluster's id differs, the file is damaged; correct it"
     )]
     Foreign { path: PathBuf, found: String, expected: String },
     #[error(
