@@ -83,7 +83,8 @@ impl Departure {
         (entry.revision == self.revision && !self.shared.stopped()).then_some(entry.owner)
     }
 
-    /// Has the primary verify and repair its replica. Returns whether no node can repair any more.
+    /// Has the primary verify and repair its replica. Returns whether all damage that remains is
+    /// irreparable.
     async fn needs_no_copy(&self, primary: NodeId) -> bool {
         let mut next = Some(VerifyPosition::Start);
         while let Some(from) = next {

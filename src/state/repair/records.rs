@@ -7,6 +7,7 @@ use futures_util::StreamExt;
 use super::metrics::REPAIRED_PARTS;
 use super::restore::ReplicaRepair;
 use crate::store::{CheckedRecord, RecordPoint, ShardRecord, StoreError};
+use crate::values::ShardChangeRecord;
 
 /// The most records that one attempt restores.
 const MAX_RESTORED_RECORDS: usize = 4_096;
@@ -40,15 +41,20 @@ impl ReplicaRepair {
         let (epoch, seq) = point;
         let peers = self.peers();
         let parts = StoredParts::Record { epoch, seq };
+        let mut incomplete = None;
         for nodes in [peers.replicas, peers.others] {
             let mut answers = self.fetch(nodes, &parts, 0);
             while let Some(answer) = answers.next().await {
                 if let (PartCopy::Found { .. }, body) = only_part(answer) {
-                    return Ok(Some(ShardRecord { epoch, seq, body }));
+                    let record = ShardRecord { epoch, seq, body };
+                    if ShardChangeRecord::lost_ranges(&record.body).is_empty() {
+                        return Ok(Some(record));
+                    }
+                    incomplete = Some(record);
                 }
             }
         }
-        self.assemble_record(point).await
+        if incomplete.is_some() { Ok(incomplete) } else { self.assemble_record(point).await }
     }
 
     /// Combines the damaged copies of a record. If some blocks are damaged in all of them, and no
@@ -56,7 +62,9 @@ impl ReplicaRepair {
     /// call then fails, instead of the whole shard.
     async fn assemble_record(&self, point: RecordPoint) -> Result<Option<ShardRecord>, StoreError> {
         let (shard, (epoch, seq)) = (self.shard, point);
-        let Some(entry) = self.ports.consensus.shard(shard) else { return Ok(None) };
+        if self.ports.consensus.shard(shard).is_none() {
+            return Ok(None);
+        }
         let mut best =
             self.with_store(move |store, shard| store.damaged_record(shard, point)).await?;
         let peers = self.peers();
@@ -65,7 +73,7 @@ impl ReplicaRepair {
             let parts = StoredParts::DamagedRecord { epoch, seq };
             let (copy, body) =
                 only_part(self.fetch([node].into(), &parts, 0).next().await.flatten());
-            is_final &= copy != PartCopy::Unknown || !entry.in_sync.contains(&node);
+            is_final &= copy != PartCopy::Unknown;
             let found =
                 CheckedRecord::decode(&body).filter(|it| (it.shard, it.point) == (shard, point));
             match (&mut best, found) {

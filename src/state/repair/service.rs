@@ -6,7 +6,7 @@ use bytes::Bytes;
 use faasm_types::id::NodeId;
 use faasm_util::clock;
 use faasm_wire::state::repair::{
-    MAX_LISTED_DAMAGE, RepairRequest, RepairResponse, VerifiedSlice, VerifyPosition,
+    MAX_LISTED_DAMAGE, RepairRequest, RepairResponse, StoredParts, VerifiedSlice, VerifyPosition,
 };
 use faasm_wire::state::shards::ShardId;
 
@@ -65,8 +65,10 @@ impl RepairService {
                 let replica = self.replica(shard)?;
                 let entry = self.ports.consensus.shard(shard);
                 let me = &self.ports.me;
-                let is_assigned =
-                    entry.is_some_and(|it| it.in_sync.contains(me) || it.targets.contains(me));
+                let needs_sync = matches!(parts, StoredParts::DamagedRecord { .. });
+                let is_assigned = entry.is_some_and(|it| {
+                    it.in_sync.contains(me) || (it.targets.contains(me) && !needs_sync)
+                });
                 let written = is_assigned.then_some(written);
                 let copies =
                     replica.with_store(move |store, shard| store.copies(shard, &parts, written));

@@ -372,7 +372,7 @@ pub fn file_name(file: FileId) -> String {
     }
 }
 
-fn parse_file_name(name: &str) -> Option<FileId> {
+pub fn parse_file_name(name: &str) -> Option<FileId> {
     let kind = name.chars().next()?;
     let seq = u64::from_str_radix(name.get(1..)?, 16).ok()?;
     match kind {

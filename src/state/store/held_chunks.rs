@@ -1,4 +1,4 @@
-//! Chunks that must not reach their files until their [`LoggedHash`]es are durable. This is the
+//! Chunks that must not reach their files until their logged hashes are durable. This is the
 //! write-ahead rule of a buffer pool. The hashes join the next commit of the log, so they normally
 //! need no fsync of their own.
 

@@ -14,6 +14,7 @@ use super::error::{ReplicaFault, ShardLoadError};
 use super::files::list_files;
 use super::load::{prepare_replay, read_log_state, read_values};
 use super::log::{ShardLog, ShardRecord};
+use super::repair::applied_blocks::fill_from_files;
 use super::{StoreError, checkpoint_file, failed_record};
 use crate::values::{
     ApplyFault, ApplyProgress, BOUND_BYTES, BoundsFile, FileId, KeyEntry, ShardChangeRecord,
@@ -149,6 +150,18 @@ impl ReplicaRemains<'_> {
         Ok(found.values)
     }
 
+    /// What is left of an unreadable record.
+    fn damaged_record(&self, log: &ShardLog, seq: u64) -> Result<Option<ShardRecord>, StoreError> {
+        let mut record = match log.damaged_record(self.shard, seq) {
+            Ok(Some(record)) => record,
+            Ok(None) | Err(StoreError::Replica { .. }) => return Ok(None),
+            Err(error) => return Err(error),
+        };
+        fill_from_files(self.dir, &mut record)
+            .map_err(|error| self.inaccessible(self.dir, &error))?;
+        Ok(Some(record.into_record()))
+    }
+
     fn replay(
         &self,
         values: &mut ShardValues,
@@ -166,7 +179,7 @@ impl ReplicaRemains<'_> {
                     bytes = 0;
                     continue;
                 }
-                Err(StoreError::Replica { .. }) => Vec::new(),
+                Err(StoreError::Replica { .. }) => Vec::from_iter(self.damaged_record(log, next)?),
                 records => records?,
             };
             for record in &records {

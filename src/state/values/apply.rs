@@ -147,9 +147,6 @@ impl ShardValues {
                 return Ok(ApplyProgress::Blocked);
             }
             let lost = ShardChangeRecord::lost_ranges(body);
-            if !(lost.is_empty() || self.repairs_record(seq)) {
-                return Err(ApplyFault::Damaged(format!("a part of record {seq} is lost")));
-            }
             applied.outcome = self.apply_change(seq, &change, (&bytes, &lost), now, files)?;
             if self.partial_seq() == Some(seq) {
                 return Ok(ApplyProgress::Partial);
@@ -162,11 +159,6 @@ impl ShardValues {
             None => (self.applied, self.epoch) = (seq, epoch),
         }
         Ok(ApplyProgress::Done(applied))
-    }
-
-    /// Whether a record marks what it finds damaged, instead of failing.
-    fn repairs_record(&self, seq: u64) -> bool {
-        self.repairs && seq > self.unhashed_through
     }
 
     fn apply_change(
@@ -195,7 +187,7 @@ impl ShardValues {
                 };
                 let (id, version) = (*id, *version);
                 let is_replay = seq <= self.replay_through && self.failed_record != Some(seq);
-                let repairs = self.repairs_record(seq);
+                let repairs = self.repairs && seq > self.unhashed_through;
                 let len = self.write_outcome_of(key, version, effect).len;
                 let record = ValueRecord {
                     seq,

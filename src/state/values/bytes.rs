@@ -5,6 +5,7 @@ use faasm_wire::state::{ByteExtent, CHUNK, chunk_hash};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::apply::{ValueRecord, checksum_mismatch, inconsistent};
+use super::change::destinations;
 use super::chunks::StoredChunk;
 use super::damage::{UNKNOWN_HASH, read_unless_damaged};
 use super::file_system::{ApplyFault, FileId, LoggedHash, ShardFileSystem};
@@ -106,7 +107,7 @@ impl ShardValues {
         let Some(fragment) = staged.fragments().get(partial.fragments) else { return Ok(true) };
         let bytes = staged.read(fragment, files)?;
         let is_intact = xxh3_128(&bytes) == fragment.hash;
-        if !is_intact && record.repairs {
+        if !is_intact && (record.repairs || fragment.hash == UNKNOWN_HASH) {
             self.write_unverified_fragment(record, value, (staged, fragment, &bytes), files)?;
         } else {
             // If the staging file became the value's file before a crash, later records may have
@@ -202,20 +203,11 @@ impl ShardValues {
         value: &mut StoredValue,
         extents: &[ByteExtent],
     ) {
-        for lost in record.lost {
+        for lost in record.lost.iter().flat_map(|range| destinations(extents, range)) {
             self.damage.record(StoredItem::Value(record.key.clone()));
-            let mut position = 0;
-            for extent in extents {
-                let start = (lost.start as u64).saturating_sub(position);
-                let end = (lost.end as u64).saturating_sub(position).min(extent.len);
-                position += extent.len;
-                if start >= end {
-                    continue;
-                }
-                for chunk in (extent.off + start) / CHUNK..(extent.off + end).div_ceil(CHUNK) {
-                    value.chunks.set(chunk, StoredChunk { seq: record.seq, hash: UNKNOWN_HASH });
-                    self.damage.drop_patch((value.file, chunk));
-                }
+            for chunk in lost.off / CHUNK..(lost.off + lost.len).div_ceil(CHUNK) {
+                value.chunks.set(chunk, StoredChunk { seq: record.seq, hash: UNKNOWN_HASH });
+                self.damage.drop_patch((value.file, chunk));
             }
         }
     }
@@ -261,7 +253,9 @@ impl ShardValues {
         let is_logged = self.logged_hashes.contains(&logged);
         let is_overwrite = !is_first || start < used;
         // Without logged hashes, only an overwrite can explain a mismatch.
-        let is_trusted = is_replaced || is_logged || (is_overwrite && !record.repairs);
+        let is_explained =
+            is_overwrite && !record.repairs && old.is_none_or(|old| old.hash != UNKNOWN_HASH);
+        let is_trusted = is_replaced || is_logged || is_explained;
         if found == OldContents::Unverified && is_trusted {
             found = OldContents::Extended;
         }

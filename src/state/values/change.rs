@@ -95,6 +95,20 @@ pub fn batch_len(lengths: &[u32]) -> u64 {
     lengths.iter().copied().map(u64::from).sum()
 }
 
+/// The ranges of a value to which `extents` map a range of their payload.
+pub fn destinations(
+    extents: &[ByteExtent],
+    range: &Range<usize>,
+) -> impl Iterator<Item = ByteExtent> {
+    let mut position = 0;
+    extents.iter().filter_map(move |extent| {
+        let start = (range.start as u64).saturating_sub(position);
+        let end = (range.end as u64).saturating_sub(position).min(extent.len);
+        position += extent.len;
+        (start < end).then(|| ByteExtent { off: extent.off + start, len: end - start })
+    })
+}
+
 /// A body starts with the length of the encoded change.
 const LENGTH_PREFIX: usize = 4;
 /// A prefix with this bit instead counts the lost ranges of the payload. They follow it, and precede
@@ -162,6 +176,24 @@ impl ShardChangeRecord {
         }
         marked.extend_from_slice(rest);
         marked.into()
+    }
+
+    /// Where in its value the payload belongs.
+    pub fn extents(&self) -> Vec<ByteExtent> {
+        let Self::Write { effect, .. } = self else { return Vec::new() };
+        match effect {
+            WriteEffect::Stage { extents, .. } | WriteEffect::Push { extents, .. } => {
+                extents.clone()
+            }
+            WriteEffect::Append { at, len, .. } => vec![ByteExtent { off: *at, len: *len }],
+            WriteEffect::AppendBatch { at, lengths, .. } => {
+                vec![ByteExtent { off: *at, len: batch_len(lengths) }]
+            }
+            WriteEffect::Create { .. }
+            | WriteEffect::Clear
+            | WriteEffect::Delete
+            | WriteEffect::Unstage { .. } => Vec::new(),
+        }
     }
 
     /// The key that the change affects, if there is exactly one.

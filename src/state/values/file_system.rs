@@ -6,7 +6,7 @@ use faasm_wire::state::CHUNK;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum FileId {
     Value(u64),
-    /// The [`ElementBound`]s of a value.
+    /// The element bounds of a value.
     Bounds(u64),
     /// Staged fragments, at their offsets in the value.
     Stage(u64),

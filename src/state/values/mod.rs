@@ -58,7 +58,7 @@ mod unapplied;
 pub use self::bytes::clear_tail;
 pub use apply::{AppliedRecord, ApplyProgress, BOUND_BYTES, ElementBound, checksum_mismatch};
 pub use bounds::{BOUNDS_PER_PAGE, BoundsFile};
-pub use change::{ShardChangeRecord, WriteEffect};
+pub use change::{ShardChangeRecord, WriteEffect, destinations};
 pub use chunks::{BLOCK_CHUNKS, StoredChunk, StoredChunks};
 pub use damage::{
     ChunkCopy, DamageState, Restoration, UNKNOWN_HASH, lost_item, read_unless_damaged,

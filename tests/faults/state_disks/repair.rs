@@ -254,9 +254,13 @@ fn compaction_waits_for_a_node_that_may_have_the_only_intact_copy() {
     }
 }
 
-/// Kills all nodes just after a write, and flips one bit of that write in the log of each. The
-/// neighbours are in the same shard.
-fn damage_logged_write(cluster: &Processes, distances: &[u64]) -> Vec<(String, Vec<u8>)> {
+/// Kills all nodes just after a write, and flips one bit of that write in the log of each, and
+/// optionally the same bit in the value's file. The neighbours are in the same shard.
+fn damage_logged_write(
+    cluster: &Processes,
+    distances: &[usize],
+    damages_files: bool,
+) -> Vec<(String, Vec<u8>)> {
     let shard_of = |key: &str| StateKey { user: "alice".into(), key: key.into() }.shard();
     let names = (0..).map(|number| format!("neighbour{number}"));
     let mut names: Vec<_> = names.filter(|it| shard_of(it) == shard_of("hit")).take(2).collect();
@@ -266,10 +270,14 @@ fn damage_logged_write(cluster: &Processes, distances: &[u64]) -> Vec<(String, V
         .map(|name| (format!("/v1/state/alice/{name}"), content(name, 70_000)))
         .collect();
     items.iter().for_each(|(path, bytes)| store(cluster, path, bytes));
+    (1..=distances.len()).for_each(|node| drop(one_node::value_file(cluster, node, &items[1].1)));
     one_node::kill_all(cluster, distances.len());
     for (node, distance) in (1..).zip(distances) {
         let (path, at) = one_node::find_in_log(cluster, node, &[&content("hit", 64)]);
-        flip(&path, at + distance);
+        flip(&path, at + *distance as u64);
+        if damages_files {
+            damage_content_on(cluster, node, "hit", *distance);
+        }
     }
     cluster.restart();
     items
@@ -279,7 +287,15 @@ fn damage_logged_write(cluster: &Processes, distances: &[u64]) -> Vec<(String, V
 fn a_logged_write_that_is_damaged_differently_on_every_node_is_restored() {
     let cluster = Processes::up(3);
     wait_in_sync(&cluster);
-    for (path, bytes) in damage_logged_write(&cluster, &[20_000, 40_000, 60_000]) {
+    for (path, bytes) in damage_logged_write(&cluster, &[20_000, 40_000, 60_000], true) {
+        assert_reads(&cluster, 1, &path, &bytes);
+    }
+}
+
+#[test]
+fn a_logged_write_is_restored_from_the_file_of_its_value() {
+    let cluster = Processes::up(1);
+    for (path, bytes) in damage_logged_write(&cluster, &[20_000], false) {
         assert_reads(&cluster, 1, &path, &bytes);
     }
 }
@@ -287,7 +303,7 @@ fn a_logged_write_that_is_damaged_differently_on_every_node_is_restored() {
 #[test]
 fn a_logged_write_that_is_damaged_on_the_only_node_fails_alone() {
     let cluster = Processes::up(1);
-    for (path, bytes) in damage_logged_write(&cluster, &[20_000]) {
+    for (path, bytes) in damage_logged_write(&cluster, &[20_000], true) {
         if path.ends_with("/hit") {
             assert_damaged(&cluster, &path, "alice/hit");
             store(&cluster, &path, &bytes);

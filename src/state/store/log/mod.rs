@@ -406,10 +406,10 @@ impl ShardLog {
     pub fn damaged_record(
         &self,
         shard: ShardId,
-        (epoch, seq): RecordPoint,
+        seq: u64,
     ) -> Result<Option<CheckedRecord>, StoreError> {
         let entries = self.read_entries(shard, region(shard), seq..seq + 1, 0)?;
-        Ok(entries.iter().filter(|entry| entry.term == epoch).find_map(remains_of))
+        Ok(entries.iter().find_map(remains_of))
     }
 
     /// Replaces placeholders in a range that extends to the end of the log.

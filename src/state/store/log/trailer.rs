@@ -1,9 +1,11 @@
 //! The *trailer* of a record, which confines damage in the log to the blocks that it hits.
 //!
 //! The engine has one checksum for all records of a commit. From protocol version 14 on, each record
-//! is therefore followed by a trailer, which has its position, a second copy of its head, and a
-//! checksum for each block of its payload. A trailer starts with the log's id, so it can be found
-//! without the engine's index. Users cannot know that id, so a value cannot pass for a trailer.
+//! is therefore followed by a trailer. It has the record's position, a checksum for each block of the
+//! payload, and a second copy of the *head*, which is the encoded change before the payload.
+//!
+//! A trailer starts with the log's id, so it can be found without the engine's index. Users cannot
+//! know that id, so a value cannot pass for a trailer.
 
 use std::ops::Range;
 
@@ -55,7 +57,7 @@ impl CheckedRecord {
         trailer.into()
     }
 
-    /// Whether `trailer` is this record's, even if either its checksum or its contents are damaged.
+    /// Whether `trailer` is this record's. Its checksum or its contents may be damaged, but not both.
     pub fn matches(&self, trailer: &[u8]) -> bool {
         let own = self.trailer(0);
         let checksum = WORD_BYTES..CONTENTS_OFFSET;
@@ -117,7 +119,7 @@ impl CheckedRecord {
     }
 
     /// The damaged blocks of the payload.
-    fn damaged(&self) -> impl Iterator<Item = Range<usize>> {
+    pub fn damaged(&self) -> impl Iterator<Item = Range<usize>> {
         let blocks = self.payload.chunks(BLOCK_BYTES).zip(&self.checksums).enumerate();
         let damaged = blocks.filter(|(_, (block, checksum))| xxh3_64(block) != **checksum);
         damaged.map(|(index, (block, _))| index * BLOCK_BYTES..index * BLOCK_BYTES + block.len())
@@ -127,14 +129,28 @@ impl CheckedRecord {
         self.damaged().next().is_none()
     }
 
+    pub fn change(&self) -> Option<ShardChangeRecord> {
+        ShardChangeRecord::decode(&self.head).ok().map(|(change, _)| change)
+    }
+
+    /// Replaces a block of the payload, if `bytes` match its checksum. Returns whether they do.
+    pub fn fill(&mut self, block: Range<usize>, bytes: &[u8]) -> bool {
+        let matches = bytes.len() == block.len()
+            && xxh3_64(bytes) == self.checksums[block.start / BLOCK_BYTES];
+        if matches {
+            let mut payload = Vec::from(std::mem::take(&mut self.payload));
+            payload[block].copy_from_slice(bytes);
+            self.payload = payload.into();
+        }
+        matches
+    }
+
     /// Replaces the damaged blocks by those of another copy of the same record.
     pub fn merge(&mut self, other: &Self) {
         if self.trailer(0) == other.trailer(0) {
-            let mut payload = self.payload.to_vec();
-            for block in self.damaged() {
-                payload[block.clone()].copy_from_slice(&other.payload[block]);
+            for block in self.damaged().collect::<Vec<_>>() {
+                self.fill(block.clone(), &other.payload[block]);
             }
-            self.payload = payload.into();
         }
     }
 

@@ -31,7 +31,8 @@ pub(super) type FoundPart = Option<(Vec<u8>, u64)>;
 
 impl ShardStore {
     /// Answers a [`Fetch`](faasm_wire::state::repair::RepairRequest::Fetch). `written` is `None` if
-    /// the shard is not assigned to this node, whose replica then never catches up.
+    /// the shard is not assigned to this node, whose replica then never catches up. For a damaged
+    /// record, it is also `None` if the replica is not in sync.
     pub fn copies(
         &self,
         shard: ShardId,
@@ -61,7 +62,7 @@ impl ShardStore {
             }
             StoredParts::Record { epoch, seq } => vec![self.find_record(shard, (*epoch, *seq))],
             StoredParts::DamagedRecord { epoch, seq } => {
-                vec![self.find_damaged_record(shard, (*epoch, *seq))]
+                vec![self.find_damaged_record(shard, (*epoch, *seq), written.is_some())]
             }
         };
         let mut body = BytesMut::new();
@@ -217,7 +218,7 @@ fn read_page(dir: &DiskPath, file: FileId, off: u64, into: &mut [u8]) -> Result<
     Ok(())
 }
 
-fn search_failed(dir: &DiskPath, error: &std::io::Error) -> StoreError {
+pub(super) fn search_failed(dir: &DiskPath, error: &std::io::Error) -> StoreError {
     StoreError::from_io(&format!("failed to look for a copy in {dir}"), error)
 }
 

@@ -8,6 +8,7 @@
 //! | `copies` | Reads parts for other replicas, and restores parts from them |
 //! | `schedule` | Remembers when each replica was last verified |
 
+pub(super) mod applied_blocks;
 mod copies;
 mod metadata;
 mod records;

@@ -2,7 +2,8 @@
 
 use faasm_wire::state::shards::ShardId;
 
-use super::copies::FoundPart;
+use super::applied_blocks::fill_from_files;
+use super::copies::{FoundPart, search_failed};
 use crate::store::error::ReplicaFault;
 use crate::store::{CheckedRecord, RecordPoint, ReplicaTrust, ShardRecord, ShardStore, StoreError};
 
@@ -25,17 +26,22 @@ impl ShardStore {
         Ok(record.filter(|record| record.epoch == epoch).map(|record| (record.body.to_vec(), 0)))
     }
 
-    /// What is left of a lost record, if anything.
+    /// What the log and the files have left of a lost record, if anything.
     pub fn damaged_record(
         &self,
         shard: ShardId,
         point: RecordPoint,
     ) -> Result<Option<CheckedRecord>, StoreError> {
-        if self.is_in_log(shard, point.1) {
-            self.log.damaged_record(shard, point)
-        } else {
-            Ok(None)
+        if !self.is_in_log(shard, point.1) {
+            return Ok(None);
         }
+        let found = self.log.damaged_record(shard, point.1)?;
+        let Some(mut record) = found.filter(|record| record.point == point) else {
+            return Ok(None);
+        };
+        let dir = self.shard(shard)?.lock().files.dir().clone();
+        fill_from_files(&dir, &mut record).map_err(|error| search_failed(&dir, &error))?;
+        Ok(Some(record))
     }
 
     /// Fails if this replica may yet supply the whole record, or rebuild the one that asks.
@@ -43,19 +49,20 @@ impl ShardStore {
         &self,
         shard: ShardId,
         point: RecordPoint,
+        is_in_sync: bool,
     ) -> Result<FoundPart, StoreError> {
         let fault = self.shard(shard)?.lock().fault.clone();
         if let Some(damaged) = self.damaged_record(shard, point)? {
             return Ok(Some((damaged.encode(0).to_vec(), 0)));
         }
         let metadata = self.log_state(shard)?.lock().metadata.clone();
-        let may_help = match fault {
+        let may_rebuild = match fault {
             None => !metadata.blank && self.doubts.get(shard).trust == ReplicaTrust::Trusted,
             Some(ReplicaFault::LostRecord(_)) => metadata.base.1 >= point.1,
             Some(ReplicaFault::RecordsRestored | ReplicaFault::Inaccessible(_)) => true,
             Some(ReplicaFault::Damaged(_) | ReplicaFault::Missing(_)) => false,
         };
-        if may_help || matches!(self.find_record(shard, point), Ok(Some(_))) {
+        if (is_in_sync && may_rebuild) || self.find_record(shard, point)?.is_some() {
             return Err(StoreError::InvalidRequest("the record may yet be restored".into()));
         }
         Ok(None)

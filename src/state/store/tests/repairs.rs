@@ -15,6 +15,7 @@ use super::rows::row;
 use super::support::*;
 use super::*;
 use crate::store::disk::DiskPath;
+use crate::store::offline::OfflineStore;
 
 fn open_upgraded(dir: &Path) -> StoreFixture {
     let node = StoreFixture::open(dir);
@@ -131,4 +132,22 @@ fn a_log_file_whose_header_the_engine_has_replaced_is_intact() {
 
     assert_eq!(unreadable_records(&DiskPath::os(dir.path().to_owned()), true).unwrap(), []);
     assert_eq!(node.restart().bytes("a"), b"value");
+}
+
+#[test]
+fn a_recovery_continues_after_a_record_whose_payload_is_damaged() {
+    let dir = temp_dir();
+    let mut node = open_upgraded(dir.path());
+    node.write("hit", push(&[(0, b"damaged payload")])).unwrap();
+    node.write("later", push(&[(0, b"value")])).unwrap();
+    drop(node);
+    for (path, bytes) in contents(dir.path()) {
+        if let Some(at) = bytes.windows(15).position(|bytes| bytes == b"damaged payload") {
+            super::faults::flip(&dir.path().join(path), at as _);
+        }
+    }
+
+    let report = OfflineStore::open(dir.path()).unwrap().inspect(SHARD).unwrap().salvage;
+    assert_eq!(report.lost_values, [key("hit")].into());
+    assert_eq!((report.values, report.problems), (1, Vec::new()));
 }
