@@ -147,6 +147,10 @@ impl ShardValues {
                 return Ok(ApplyProgress::Blocked);
             }
             let lost = ShardChangeRecord::lost_ranges(body);
+            if !lost.is_empty() {
+                // From here on, an overwrite must not explain a mismatch.
+                self.unhashed_through = self.unhashed_through.min(seq - 1);
+            }
             applied.outcome = self.apply_change(seq, &change, (&bytes, &lost), now, files)?;
             if self.partial_seq() == Some(seq) {
                 return Ok(ApplyProgress::Partial);

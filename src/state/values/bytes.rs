@@ -107,7 +107,7 @@ impl ShardValues {
         let Some(fragment) = staged.fragments().get(partial.fragments) else { return Ok(true) };
         let bytes = staged.read(fragment, files)?;
         let is_intact = xxh3_128(&bytes) == fragment.hash;
-        if !is_intact && (record.repairs || fragment.hash == UNKNOWN_HASH) {
+        if !is_intact && record.repairs {
             self.write_unverified_fragment(record, value, (staged, fragment, &bytes), files)?;
         } else {
             // If the staging file became the value's file before a crash, later records may have
@@ -253,9 +253,7 @@ impl ShardValues {
         let is_logged = self.logged_hashes.contains(&logged);
         let is_overwrite = !is_first || start < used;
         // Without logged hashes, only an overwrite can explain a mismatch.
-        let is_explained =
-            is_overwrite && !record.repairs && old.is_none_or(|old| old.hash != UNKNOWN_HASH);
-        let is_trusted = is_replaced || is_logged || is_explained;
+        let is_trusted = is_replaced || is_logged || (is_overwrite && !record.repairs);
         if found == OldContents::Unverified && is_trusted {
             found = OldContents::Extended;
         }
