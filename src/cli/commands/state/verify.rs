@@ -29,7 +29,11 @@ pub fn run(globals: &GlobalArgs) -> CliResult<()> {
         return Ok(());
     }
     if result.damaged.is_empty() {
-        let message = "some replicas could not be verified; fix the causes above, and try again";
+        let cause = match result.problems.as_slice() {
+            [only] => &only.reason,
+            _ => "fix the causes above, and try again",
+        };
+        let message = format!("some replicas could not be verified: {cause}");
         return Err(CliError::new(ExitCodes::Unreachable, message));
     }
     let message = format!(
