@@ -92,7 +92,7 @@ pub enum AfterCommit {
 #[derive(Default)]
 pub struct PendingOps {
     last_ticket: WriteTicket,
-    logged: HashMap<WriteTicket, AfterCommit>,
+    logged: BTreeMap<WriteTicket, AfterCommit>,
     /// Operations that wait for a record to be applied, by its sequence number.
     by_record: BTreeMap<u64, Vec<PendingOp>>,
     /// Operations that wait because too many writes are in flight (backpressure).

@@ -11,6 +11,7 @@ use faasm_util::clock;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout_at};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::consensus::{NodeConsensus, RaftState, SimRaft};
 use super::disk::{CrashKind, SimDisk};
@@ -161,6 +162,7 @@ impl SimNode {
             dir: self.store_dir(),
             version: consensus.cluster_version().clone(),
             has_existed: status.has_existed,
+            new_log_id: Some(xxh3_64(format!("{} {incarnation}", self.id).as_bytes())),
             ..self.cluster.store.clone()
         };
         drop(status);

@@ -102,6 +102,8 @@ pub struct StoreOptions {
     /// The log size that triggers a checkpoint.
     pub log_bytes: u64,
     pub log_files: LogFileSizes,
+    /// The id of a new log, for a simulation. Otherwise it is random, so that users cannot know it.
+    pub new_log_id: Option<u64>,
     /// The bytes of records to apply in one turn of the driver.
     pub apply_bytes: usize,
     /// Whether the cluster has other nodes, from which a corrupt log can be recovered. Without them
@@ -126,6 +128,7 @@ impl StoreOptions {
             reserve: 256 << 20,
             log_bytes: 128 << 20,
             log_files: LogFileSizes::default(),
+            new_log_id: None,
             apply_bytes: 1 << 20,
             has_peers: true,
             has_existed: false,

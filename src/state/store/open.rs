@@ -124,7 +124,13 @@ fn failed_to_open(log: &DiskPath, error: &raft_engine::Error) -> StoreError {
 
 fn log_options(store: &StoreOptions, on_tail: Option<TailHandler>) -> LogOptions {
     let version = store.version.clone();
-    LogOptions { sizes: store.log_files, version, on_tail, ..LogOptions::default() }
+    LogOptions {
+        sizes: store.log_files,
+        version,
+        on_tail,
+        new_id: store.new_log_id,
+        ..LogOptions::default()
+    }
 }
 
 /// Replaces the log if it is damaged and has a summary. Returns whether it is then known to have

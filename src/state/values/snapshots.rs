@@ -1,7 +1,7 @@
 //! Snapshot reads. A reader pins the version at which it starts, and chunks and values that are
 //! overwritten later are retained until the pin expires.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{CHUNK, ValueVersion};
@@ -40,7 +40,7 @@ type ReplacedChunksOfFile = BTreeMap<u64, Vec<ReplacedChunk>>;
 struct KeySnapshots {
     pins: Vec<PinnedVersion>,
     /// By file.
-    replaced_chunks: HashMap<u64, ReplacedChunksOfFile>,
+    replaced_chunks: BTreeMap<u64, ReplacedChunksOfFile>,
     /// Values that were deleted or replaced entirely, with the record that did so.
     replaced_values: Vec<(StoredValue, u64)>,
 }
@@ -48,7 +48,7 @@ struct KeySnapshots {
 /// The pinned versions and retained data of one shard.
 #[derive(Debug, Default)]
 pub struct ValueSnapshots {
-    keys: HashMap<StateKey, KeySnapshots>,
+    keys: BTreeMap<StateKey, KeySnapshots>,
     /// Slots that are no longer needed, for the store to free.
     pub freed_slots: Vec<u64>,
     /// Value files that are no longer needed, for the store to remove.

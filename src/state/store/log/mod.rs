@@ -92,6 +92,8 @@ pub struct LogOptions {
     pub replaces_lost: bool,
     /// Whether to continue after damage in any file, which can leave gaps.
     pub skips_damage: bool,
+    /// The id for a log that has none yet. By default it is random.
+    pub new_id: Option<u64>,
 }
 
 /// What the commits update, in their order.
@@ -169,7 +171,8 @@ impl ShardLog {
         };
         let log_id = engine.get(NODE_REGION, KEY_LOG_ID).and_then(|id| id.try_into().ok());
         let summary = LogSummary {
-            log_id: log_id.map_or_else(|| CallId::random().0 as u64, u64::from_be_bytes),
+            log_id: (log_id.map(u64::from_be_bytes).or(options.new_id))
+                .unwrap_or_else(|| CallId::random().0 as u64),
             commit: commits.max(confirmed),
             shards: (0..SHARDS).map(|shard| summarize(&engine, ShardId(shard))).collect(),
         };
