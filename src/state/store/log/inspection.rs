@@ -17,8 +17,8 @@ pub enum LogCondition {
     Intact,
     /// The log is damaged, and this is what it should contain.
     Damaged(DamagedLog),
-    /// There is no summary of the last durable commit. `durable` is a commit beyond the marker that
-    /// must have been durable, because a readable one follows it.
+    /// There is no summary of the last durable commit. `durable` is a commit that the durability
+    /// marker does not include yet. It must have been synced, because a readable one follows it.
     Unknown { durable: Option<u64> },
     /// Like `Unknown`, and the disk cannot read some blocks, so the engine would fail.
     Unreadable,
