@@ -17,7 +17,7 @@ pub enum LogCondition {
     Intact,
     /// The log is damaged, and this is what it should contain.
     Damaged(DamagedLog),
-    /// There is no summary of the last durable commit. `durable` is a commit that the durability
+    /// No summary includes the last durable commit. `durable` is a commit that the durability
     /// marker does not include yet. It must have been synced, because a readable one follows it.
     Unknown { durable: Option<u64> },
     /// Like `Unknown`, and the disk cannot read some blocks, so the engine would fail.
