@@ -1,5 +1,5 @@
-// Loads the state for the capacity benchmark. Appends go straight to the primary, so no node caches
-// the values.
+// Loads the state for the capacity benchmark. A value of one element is pushed. Larger ones are appended,
+// which goes straight to the primary, so that no node caches them.
 //
 // usage: capacity PREFIX FIRST COUNT ELEMENTS BYTES WRITERS
 #include <faasm.h>
@@ -16,6 +16,12 @@ struct load {
     // Each value gets this many elements of this size.
     long elements, bytes;
 };
+
+static int push_value(const char *key, const char *bytes, size_t len)
+{
+    const int error = set_state(key, bytes, len);
+    return error != 0 ? error : push_state(key);
+}
 
 static int write_values(void)
 {
@@ -34,7 +40,8 @@ static int write_values(void)
         char key[32];
         snprintf(key, sizeof key, "%s%011ld", load.prefix, number);
         for (long i = 0; i < load.elements; ++i) {
-            const int error = append_state(key, element, load.bytes);
+            const int error =
+                load.elements == 1 ? push_value(key, element, load.bytes) : append_state(key, element, load.bytes);
             if (error != 0)
                 return -error;
         }
