@@ -18,6 +18,7 @@
 //! | `lto`, `profiling` | Link-time optimization, and the options for profiles and coverage |
 //! | `objects` | Reading, resolving and patching the linker's inputs |
 //! | `link`, `dynamic` | Linking programs and shared libraries |
+//! | `null_checks` | The mark with which a module makes null pointers trap |
 //! | `library`, `inputs` | Building and caching the SDK library |
 //! | `blas` | Compiling the routines of BLAS and LAPACK on demand |
 //! | `process`, `error` | Running tools, and errors |
@@ -41,6 +42,7 @@ mod link;
 mod longs;
 mod lto;
 mod math;
+mod null_checks;
 mod objects;
 mod plan;
 mod process;

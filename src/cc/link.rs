@@ -15,6 +15,7 @@ use super::fortran;
 use super::library::{LibraryVariant, ObjectGroup, SdkLibrary};
 use super::lto;
 use super::math;
+use super::null_checks;
 use super::objects::symbols::ObjectSymbols;
 use super::objects::tables::ObjectTables;
 use super::objects::{self, LinkerInputs, ThreadLocals, archive};
@@ -23,7 +24,8 @@ use super::threading::{OPENMP_PREFIX, ThreadFacts};
 
 /// The size of the main thread's stack, which is that of Linux. `--stack-first` puts the stack at
 /// address 0, so that an overflow traps. The extra 66 KiB put its top into the same page as the
-/// first data, which saves a small function a page and a page table.
+/// first data, which saves a small function a page and a page table. They also cover the lowest
+/// 64 KiB, which the null checks keep unused.
 const STACK_BYTES: u32 = (8 << 20) + (66 << 10);
 
 /// The runtime needs these exports: calls are chained through the table, libraries are loaded
@@ -123,10 +125,12 @@ impl<'a> LinkStep<'a> {
             has_fortran,
         };
         let common_symbols = common_symbols::largest_definitions(&objects.uneven_common_symbols());
+        // Many makefiles pass `-g` only to the compiler.
+        let has_debug_info = request.debug_info || objects.find(|it| it.has_debug_info).is_some();
         let linker = context
             .user_clang(threaded, exceptions)
             .args_if(toolchain.has_recent_linker(), &["--no-wasm-opt"])
-            .args_if(!request.debug_info, &["-Wl,--strip-debug"])
+            .args_if(!has_debug_info || request.strips(), &["-Wl,--strip-debug"])
             // As with shared system libraries, a program may define what they also define.
             .args_if(
                 toolchain.has_recent_linker() && !objects.has_duplicates,
@@ -387,6 +391,9 @@ impl<'a> LinkStep<'a> {
             let linker = self.linker.clone().without(IMPORT_UNDEFINED);
             let linker = linker.arg("-o").arg(self.context.temporary.join("undefined.wasm"));
             output.stderr = linker.capture_stderr()?.stderr;
+        }
+        if !self.context.request.omits_null_checks {
+            null_checks::mark(module)?;
         }
         output.report()
     }

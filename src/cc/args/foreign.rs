@@ -57,7 +57,7 @@ const HARDENING: &str = "\
 const DEFAULTS: &str = "\
     -fext-numeric-literals -fconcepts -fcoroutines -fpermitted-flt-eval-methods=* -fopenacc* \
     -fuse-ld=* -specs=* -ftree-parallelize-loops=* -static-libgcc -static-libstdc++ -pie \
-    -no-pie -fPIE -fpie -s";
+    -no-pie -fPIE -fpie";
 
 /// The selection of x86 processors and their features.
 const X86: &str = "\
@@ -96,7 +96,7 @@ const PROFILES: &str = "\
 
 /// Ignored options whose effect a user would miss, with the reason.
 const MISSING_FEATURES: &[(&str, &str)] = &[
-    ("-p -pg -fprofile", "gprof is not supported; -fprofile-generate counts calls"),
+    ("-p -pg -fprofile", "gprof is not supported; use `faasm profile` or --profile"),
     ("-fauto-profile* -fbranch-probabilities", "clang cannot read the profiles of gcc"),
     ("-fopenacc", "OpenACC is not supported, so its regions run on one thread"),
     (

@@ -246,6 +246,9 @@ impl ArgumentParser {
             "-fsemantic-interposition" => request.interposition = true,
             "-fno-semantic-interposition" => request.interposition = false,
             "-rdynamic" => request.elf_options.push("--export-dynamic".into()),
+            "-s" => request.elf_options.push("--strip-all".into()),
+            "-mnull-checks" => request.omits_null_checks = false,
+            "-mno-null-checks" => request.omits_null_checks = true,
             "-static" => request.is_static = true,
             _ if foreign::is_for_profiles(text) => request.profile_options.push(text.to_owned()),
             _ if text.starts_with("-fno-")

@@ -112,6 +112,8 @@ pub struct Request {
     /// The level of the last `-O` option.
     pub optimization: Option<String>,
     pub debug_info: bool,
+    /// `-mno-null-checks`.
+    pub omits_null_checks: bool,
     pub position_independent: bool,
     /// Whether a library's own functions can be replaced by those of the program.
     pub interposition: bool,
@@ -157,6 +159,12 @@ impl Request {
 
     pub fn optimizes_size(&self) -> bool {
         matches!(self.optimization.as_deref(), Some("s" | "z"))
+    }
+
+    /// Whether the linker is asked to remove the debug information.
+    pub fn strips(&self) -> bool {
+        let options = ["-s", "--strip-all", "-S", "--strip-debug"];
+        self.elf_options.iter().any(|option| options.contains(&option.as_str()))
     }
 
     /// The path of the linked module.

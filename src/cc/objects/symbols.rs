@@ -42,6 +42,8 @@ pub struct ObjectSymbols {
     pub is_single_threaded: bool,
     /// Whether the `producers` section names a compiler.
     pub names_compiler: bool,
+    /// Whether it was compiled with `-g`.
+    pub has_debug_info: bool,
     /// The total size of the variables that are not weak.
     pub variable_bytes: u64,
     /// Whether this is LLVM bitcode, of which only the symbols are known.
@@ -100,6 +102,7 @@ impl ObjectSymbols {
         for section in &tables.custom_sections {
             match (section.as_known(), section.name()) {
                 (_, PTHREAD_SECTION) => object.was_compiled_with_pthread = true,
+                (_, ".debug_line") => object.has_debug_info = true,
                 (_, EDOM_SECTION) => object.tests_edom = true,
                 (_, SILENT_SQRT_SECTION) => object.has_silent_sqrt = true,
                 (_, COMMON_SECTION) => {
