@@ -8,7 +8,7 @@ use wasm_encoder::{CustomSection, Section};
 
 use super::error::{CcError, CcResult};
 
-/// The section that `src/rewrite/null_checks.rs` looks for.
+/// The section that `src/rewrite/null_checks` looks for.
 const SECTION: &str = "faasm.null-checks";
 
 pub fn mark(module: &Path) -> CcResult<()> {

@@ -5,13 +5,16 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 
 use wasm_encoder::{
-    BranchHints, ConstExpr, Encode, EntityType, ExportKind, Function, GlobalType, Module, NameMap,
-    NameSection, RawSection, SectionId, ValType,
+    BranchHints, ConstExpr, CustomSection, Encode, EntityType, ExportKind, Function, GlobalType,
+    Module, NameMap, NameSection, RawSection, SectionId, ValType,
 };
 use wasmparser::{Operator, Payload};
 
 use crate::error::Result;
+use crate::exports::NULL_CHECKS_SECTION;
 use crate::index::{ModuleIndex, payloads};
+use crate::line_table::{self, LineRow, LineTable, NO_LOCATION};
+use crate::offsets::RewrittenBody;
 use crate::patch::{Immediate, ModulePatch, patch_body};
 
 /// The tag of a function type in the binary format.
@@ -49,7 +52,9 @@ pub struct ModuleEditor<'a> {
     module: &'a ModuleIndex<'a>,
     sections: HashMap<u8, SectionChange>,
     immediates: Vec<(usize, Immediate)>,
-    bodies: HashMap<u32, Vec<u8>>,
+    bodies: HashMap<u32, RewrittenBody>,
+    /// The source lines of the original code.
+    lines: Option<LineTable<'a>>,
     /// `None` while the name section is unchanged.
     names: Option<BTreeMap<u32, Cow<'a, str>>>,
     keeps_custom_section: fn(&str) -> bool,
@@ -60,7 +65,17 @@ impl<'a> ModuleEditor<'a> {
     pub fn new(module: &'a ModuleIndex<'a>) -> Self {
         let (sections, immediates, bodies, names, branch_hints) = Default::default();
         let keeps_custom_section = |_: &str| true;
-        Self { module, sections, immediates, bodies, names, keeps_custom_section, branch_hints }
+        let lines = module.line_table();
+        Self {
+            module,
+            sections,
+            immediates,
+            bodies,
+            lines,
+            names,
+            keeps_custom_section,
+            branch_hints,
+        }
     }
 
     pub fn add_type(&mut self, params: &[ValType], results: &[ValType]) -> u32 {
@@ -139,7 +154,7 @@ impl<'a> ModuleEditor<'a> {
     }
 
     /// Replaces the body of the function with this original index.
-    pub fn replace_body(&mut self, function: u32, body: Vec<u8>) {
+    pub fn replace_body(&mut self, function: u32, body: RewrittenBody) {
         self.bodies.insert(function, body);
     }
 
@@ -171,24 +186,30 @@ impl<'a> ModuleEditor<'a> {
         self.names.get_or_insert_with(original).insert(function, name.into());
     }
 
-    /// Drops the debug information, which contains code offsets.
+    pub fn set_line_table(&mut self, lines: Option<LineTable<'a>>) {
+        self.lines = lines;
+    }
+
+    /// Drops the DWARF, which contains code offsets.
     pub fn strip_debug_information(&mut self) {
         self.keeps_custom_section = |name| !name.starts_with(".debug_");
     }
 
-    /// Keeps only the names, because other custom sections may contain offsets and indices.
+    /// Keeps only the custom sections that are known, because others may contain offsets and indices.
     pub fn strip_custom_sections(&mut self) {
-        self.keeps_custom_section = |name| name == "name";
+        self.keeps_custom_section = |name| ["name", NULL_CHECKS_SECTION].contains(&name);
     }
 
     pub fn finish(mut self) -> Result<Vec<u8>> {
         self.immediates.sort_by_key(|(offset, _)| *offset);
         let (mut output, mut order) = (Module::new(), SECTION_ORDER.into_iter());
+        let mut rows = Vec::new();
         for payload in payloads(self.module.wasm) {
             let payload = payload?;
             let Some((id, range)) = payload.as_section() else { continue };
             if let Payload::CustomSection(custom) = payload {
-                let is_replaced = custom.name() == "name" && self.names.is_some();
+                let is_replaced = custom.name() == line_table::SECTION
+                    || custom.name() == "name" && self.names.is_some();
                 if (self.keeps_custom_section)(custom.name()) && !is_replaced {
                     output.section(&RawSection { id, data: &self.module.wasm[range] });
                 }
@@ -198,7 +219,7 @@ impl<'a> ModuleEditor<'a> {
             if let (Payload::CodeSectionStart { .. }, Some(hints)) = (payload, &self.branch_hints) {
                 output.section(hints);
             }
-            output.section(&RawSection { id, data: &self.edited_section(id, range)? });
+            output.section(&RawSection { id, data: &self.edited_section(id, range, &mut rows)? });
         }
         self.write_new_sections(order, &mut output);
         if let Some(names) = &self.names {
@@ -206,6 +227,10 @@ impl<'a> ModuleEditor<'a> {
             names.iter().for_each(|(function, name)| functions.append(*function, name));
             section.functions(&functions);
             output.section(&section);
+        }
+        if let Some(lines) = self.lines {
+            let data = lines.with_rows(&rows).into();
+            output.section(&CustomSection { name: line_table::SECTION.into(), data });
         }
         Ok(output.finish())
     }
@@ -233,7 +258,13 @@ impl<'a> ModuleEditor<'a> {
         }
     }
 
-    fn edited_section(&self, id: u8, range: Range<usize>) -> Result<Vec<u8>> {
+    /// For the code section, this also adds the new rows of the line table to `rows`.
+    fn edited_section(
+        &self,
+        id: u8,
+        range: Range<usize>,
+        rows: &mut Vec<LineRow>,
+    ) -> Result<Vec<u8>> {
         let mut patch = ModulePatch::new(self.module.wasm, range.clone());
         // Every section starts with a number, which for a list of items is their count.
         let mut header = patch.reader(range.start);
@@ -247,7 +278,15 @@ impl<'a> ModuleEditor<'a> {
         if id == SectionId::Code as u8 {
             let bytes = patch.replace(first_item..range.end)?;
             for (function, body) in self.module.defined_functions() {
-                self.bodies.get(&function).map_or(body.as_bytes(), Vec::as_slice).encode(bytes);
+                let rewritten = self.bodies.get(&function);
+                let code = rewritten.map_or(body.as_bytes(), |it| &it.bytes);
+                code.encode(bytes);
+                self.move_rows(
+                    body.range(),
+                    rewritten,
+                    bytes.len() - code.len()..bytes.len(),
+                    rows,
+                )?;
             }
         }
         for (offset, value) in self.immediates.iter().filter(|it| range.contains(&it.0)) {
@@ -258,4 +297,40 @@ impl<'a> ModuleEditor<'a> {
         }
         patch.finish()
     }
+
+    /// Adds the rows of a body that has moved from a range of the module to one of the code section.
+    fn move_rows(
+        &self,
+        from: Range<usize>,
+        rewritten: Option<&RewrittenBody>,
+        to: Range<usize>,
+        rows: &mut Vec<LineRow>,
+    ) -> Result<()> {
+        let Some(lines) = self.lines else { return Ok(()) };
+        let code_start = self.module.code_start;
+        let mut previous = None;
+        for row in lines.rows_from(u32::try_from(from.start - code_start)?) {
+            let original = code_start + row.offset as usize;
+            // The rows of a table that the module has brought may be out of order.
+            if original >= from.end || previous >= Some(original) {
+                break;
+            }
+            previous = Some(original);
+            let in_body = match rewritten {
+                Some(body) => body.offsets.get(original),
+                None => Some(original - from.start),
+            };
+            if let Some(in_body) = in_body {
+                add_row(rows, LineRow { offset: u32::try_from(to.start + in_body)?, ..row });
+            }
+        }
+        add_row(rows, LineRow { offset: u32::try_from(to.end)?, location: NO_LOCATION });
+        Ok(())
+    }
+}
+
+/// Replaces the last row if no code is left of it.
+fn add_row(rows: &mut Vec<LineRow>, row: LineRow) {
+    rows.pop_if(|last| last.offset == row.offset);
+    rows.push(row);
 }

@@ -38,7 +38,10 @@ pub const STACK_POINTER: &str = "__stack_pointer";
 pub const STACK_LOW: &str = "_faasm_stack_low";
 pub const STACK_SIZE: &str = "_faasm_stack_size";
 
-pub(crate) const ALL: [&str; 23] = [
+/// The address of CPython's runtime state, from which the host reads the frames of Python code.
+pub const PYTHON_RUNTIME: &str = "_PyRuntime";
+
+pub(crate) const ALL: [&str; 24] = [
     START,
     INITIALIZE,
     CONSTRUCTORS,
@@ -62,6 +65,7 @@ pub(crate) const ALL: [&str; 23] = [
     STACK_POINTER,
     STACK_LOW,
     STACK_SIZE,
+    PYTHON_RUNTIME,
 ];
 
 /// The function table, which a program shares with its libraries.
@@ -72,3 +76,7 @@ pub const HOST_PREFIX: &str = "faasm.";
 
 /// The prefix of the names of generated functions that backtraces omit.
 pub const GENERATED_PREFIX: &str = "faasm:";
+
+/// The custom section with which the compiler driver asks for null checks. Released modules contain
+/// the name, so it never changes.
+pub const NULL_CHECKS_SECTION: &str = "faasm.null-checks";

@@ -9,6 +9,8 @@ use wasmparser::{
 };
 
 use crate::error::{Result, RewriteError};
+use crate::exports::STACK_POINTER;
+use crate::line_table::{self, LineTable};
 use crate::signature::Signature;
 
 /// A function index outside the code, and its offset in the module.
@@ -46,7 +48,11 @@ pub struct ModuleIndex<'a> {
     /// The references in exports and constant expressions.
     pub other_references: Vec<FunctionReference>,
     pub bodies: Vec<FunctionBody<'a>>,
+    /// The offset of the code section's contents, from which debug information counts.
+    pub code_start: usize,
     pub data: Vec<Data<'a>>,
+    /// The last section of each name.
+    custom_sections: HashMap<&'a str, &'a [u8]>,
     /// Whether there is a well-formed name section.
     pub has_names: bool,
     /// The names of functions, which appear in traps.
@@ -111,6 +117,30 @@ impl<'a> ModuleIndex<'a> {
 
     pub fn global_count(&self) -> u32 {
         self.imported_globals + self.globals.len() as u32
+    }
+
+    /// The initial value of the exported stack pointer, unless the module imports that global.
+    pub fn initial_stack_pointer(&self) -> Option<u32> {
+        let index = self.export(STACK_POINTER, ExternalKind::Global)?;
+        let (_, global) = self.globals.get(index.checked_sub(self.imported_globals)? as usize)?;
+        i32_constant(&global.init_expr).map(i32::cast_unsigned)
+    }
+
+    /// The number of a function's locals, including its parameters.
+    pub fn local_count(&self, function: u32, body: &FunctionBody<'_>) -> Result<usize> {
+        let mut count = self.parameters_of(function)?.len();
+        for declaration in body.get_locals_reader()? {
+            count += declaration?.0 as usize;
+        }
+        Ok(count)
+    }
+
+    pub fn custom_section(&self, name: &str) -> Option<&'a [u8]> {
+        self.custom_sections.get(name).copied()
+    }
+
+    pub fn line_table(&self) -> Option<LineTable<'a>> {
+        LineTable::parse(self.custom_section(line_table::SECTION)?)
     }
 
     pub fn has_reference_global(&self) -> bool {
@@ -187,9 +217,11 @@ impl<'a> ModuleIndex<'a> {
                     self.add_element(element?)?;
                 }
             }
+            Payload::CodeSectionStart { range, .. } => self.code_start = range.start,
             Payload::CodeSectionEntry(body) => self.bodies.push(body),
             Payload::DataSection(segments) => self.data = read_all(segments)?,
             Payload::CustomSection(custom) => {
+                self.custom_sections.insert(custom.name(), custom.data());
                 if let KnownCustom::Name(names) = custom.as_known() {
                     // A malformed name section does not make a module invalid.
                     self.has_names = self.add_names(names).is_ok();

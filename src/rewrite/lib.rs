@@ -8,13 +8,15 @@
 //! |---|---|
 //! | `pipeline` | the order of the passes, and the version of their output |
 //! | `index`, `validation`, `control` | reading a module |
-//! | `editor`, `patch` | changing a module |
+//! | `editor`, `patch`, `offsets` | changing a module |
+//! | `lines`, `line_table` | the source lines of the code |
 //! | `exports` | the exports that the host looks up |
 //! | `bridges`, `signature` | calls whose type differs from that of the function |
 //! | `libraries` | preparing shared libraries for dynamic linking |
 //! | `pruning` | dead code elimination |
 //! | `snapshots` | which programs support snapshots, and access to their globals |
 //! | `stack_checks` | overflow checks for the C stack |
+//! | `null_checks` | traps for null pointers |
 //! | `threads` | host calls in place of the instructions that block a thread |
 //! | `pool_selection` | which programs may use the warm pool, whose free slots keep pages resident |
 //! | `preemption` | safepoints |
@@ -29,6 +31,10 @@ pub mod exports;
 mod generator;
 mod index;
 pub mod libraries;
+mod line_table;
+pub mod lines;
+mod null_checks;
+mod offsets;
 mod patch;
 mod pipeline;
 mod pool_selection;
@@ -42,6 +48,7 @@ pub mod threads;
 mod validation;
 
 pub use error::RewriteError;
+pub use line_table::{LineTable, SourceLine};
 pub use pipeline::{ModuleProperties, TRANSFORM_VERSION, make_resumable, rewrite};
 pub use pool_selection::MAX_WARM_TABLE_ELEMENTS;
 pub use signature::{Scalar, Signature};

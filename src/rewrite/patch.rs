@@ -2,11 +2,12 @@
 
 use std::ops::Range;
 
-use wasm_encoder::Encode;
+use wasm_encoder::{Encode, ValType};
 use wasmparser::{BinaryReader, FunctionBody, Operator};
 
 use crate::error::{Result, RewriteError};
 use crate::index::referenced_function;
+use crate::offsets::{OffsetMap, RewrittenBody};
 
 /// A number in LEB128.
 #[derive(Clone, Copy)]
@@ -20,14 +21,14 @@ pub fn patch_body(
     wasm: &[u8],
     body: &FunctionBody<'_>,
     mut edit: impl FnMut(&Operator<'_>, Range<usize>, &mut ModulePatch<'_>) -> Result<()>,
-) -> Result<Vec<u8>> {
+) -> Result<RewrittenBody> {
     let mut patch = ModulePatch::new(wasm, body.range());
     let mut reader = body.get_operators_reader()?;
     while !reader.eof() {
         let (instruction, start) = reader.read_with_offset()?;
         edit(&instruction, start..reader.original_position(), &mut patch)?;
     }
-    patch.finish()
+    patch.finish_body()
 }
 
 /// A copy in progress. Replacements must be made in ascending order of offset.
@@ -36,17 +37,21 @@ pub struct ModulePatch<'a> {
     /// The range that has not been copied yet.
     remaining: Range<usize>,
     copy: Vec<u8>,
+    offsets: OffsetMap,
 }
 
 impl<'a> ModulePatch<'a> {
     pub fn new(wasm: &'a [u8], range: Range<usize>) -> Self {
-        Self { wasm, copy: Vec::with_capacity(range.len()), remaining: range }
+        let copy = Vec::with_capacity(range.len());
+        Self { wasm, copy, remaining: range, offsets: OffsetMap::default() }
     }
 
     /// Skips `range`. The caller appends its replacement to the returned buffer.
     pub fn replace(&mut self, range: Range<usize>) -> Result<&mut Vec<u8>> {
         let before = self.wasm.get(self.remaining.start..range.start);
-        self.copy.extend_from_slice(before.ok_or(RewriteError::Truncated)?);
+        let before = before.ok_or(RewriteError::Truncated)?;
+        self.offsets.add_run(self.remaining.start, self.copy.len(), before.len());
+        self.copy.extend_from_slice(before);
         self.remaining.start = range.end;
         Ok(&mut self.copy)
     }
@@ -84,13 +89,15 @@ impl<'a> ModulePatch<'a> {
         Ok(())
     }
 
-    /// Declares an `i32` after the other locals of the body that is being copied.
-    pub fn add_local(&mut self, body: &FunctionBody<'_>) -> Result<()> {
+    /// Declares locals after the others of the body that is being copied.
+    pub fn add_locals(&mut self, body: &FunctionBody<'_>, types: &[ValType]) -> Result<()> {
         let code = body.get_operators_reader()?.original_position();
-        self.increase(body.range().start, 1)?;
-        let declaration = self.replace(code..code)?;
-        1u32.encode(declaration);
-        wasm_encoder::ValType::I32.encode(declaration);
+        self.increase(body.range().start, u32::try_from(types.len())?)?;
+        let declarations = self.replace(code..code)?;
+        for ty in types {
+            1u32.encode(declarations);
+            ty.encode(declarations);
+        }
         Ok(())
     }
 
@@ -99,9 +106,14 @@ impl<'a> ModulePatch<'a> {
     }
 
     /// Copies the rest of the range and returns the result.
-    pub fn finish(mut self) -> Result<Vec<u8>> {
+    pub fn finish(self) -> Result<Vec<u8>> {
+        Ok(self.finish_body()?.bytes)
+    }
+
+    /// Like [`Self::finish`], for the body of a function.
+    pub fn finish_body(mut self) -> Result<RewrittenBody> {
         self.replace(self.remaining.end..self.remaining.end)?;
-        Ok(self.copy)
+        Ok(RewrittenBody { bytes: self.copy, offsets: self.offsets })
     }
 }
 

@@ -9,12 +9,13 @@ use crate::index::ModuleIndex;
 use crate::libraries::{self, LibraryRequirements};
 use crate::validation::validate;
 use crate::{
-    bridges, pool_selection, preemption, pruning, resumable, snapshots, stack_checks, threads,
+    bridges, lines, null_checks, pool_selection, preemption, pruning, resumable, snapshots,
+    stack_checks, threads,
 };
 
 /// The version of the result of [`rewrite`]. Increment it when that changes, so that native code
 /// from older nodes is not reused. A test holds a hash of each version's output.
-pub const TRANSFORM_VERSION: u32 = 11;
+pub const TRANSFORM_VERSION: u32 = 12;
 
 /// What the passes found out about a module.
 #[derive(Debug, Default, Clone, Copy)]
@@ -71,6 +72,7 @@ const PASSES: &[(PassScope, Pass)] = &[
     (PassScope::Programs, PRUNE),
     (PassScope::Programs, |module, _| snapshots::export_globals(module)),
     (PassScope::All, |module, _| stack_checks::add_stack_checks(module)),
+    (PassScope::All, |module, _| null_checks::add_null_checks(module)),
     (PassScope::All, |module, _| threads::add_hooks(module)),
     // This precedes the bridges, which use GC instructions, although they need no GC heap.
     (PassScope::Programs, |module, found| {
@@ -104,7 +106,8 @@ fn run_passes(wasm: &[u8], passes: &[(PassScope, Pass)]) -> Result<(Vec<u8>, Mod
     let mut found = ModuleProperties { is_library, ..ModuleProperties::default() };
     let skipped = if is_library { PassScope::Programs } else { PassScope::Libraries };
     let mut passes = passes.iter().filter(|(scope, _)| *scope != skipped).peekable();
-    let mut wasm = Cow::Borrowed(wasm);
+    let translated = lines::translate_dwarf(&ModuleIndex::parse(wasm)?)?;
+    let mut wasm = translated.map_or(Cow::Borrowed(wasm), Cow::Owned);
     while passes.peek().is_some() {
         // The passes share an index until one of them changes the module.
         let module = ModuleIndex::parse(&wasm)?;
@@ -121,8 +124,12 @@ mod tests {
 
     /// The hash of the output for [`INPUTS`] in each version. Replace the last hash only if the
     /// inputs have changed and the passes have not.
-    const GOLDEN_HASHES: &[(u32, &str)] =
-        &[(9, "3c6a6c086479bc4b"), (10, "3c6a6c086479bc4b"), (11, "3c6a6c086479bc4b")];
+    const GOLDEN_HASHES: &[(u32, &str)] = &[
+        (9, "3c6a6c086479bc4b"),
+        (10, "3c6a6c086479bc4b"),
+        (11, "3c6a6c086479bc4b"),
+        (12, "7a7c67cea157a037"),
+    ];
     const INPUTS: [&str; 4] = [
         include_str!("golden/program.wat"),
         include_str!("golden/library.wat"),

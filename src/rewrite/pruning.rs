@@ -132,7 +132,7 @@ impl ReachableParts {
                 true => patch_body(module.wasm, body, |instruction, at, patch| {
                     patch.renumber(instruction, at.start, new_index)
                 })?,
-                false => trap.clone().into_raw_body(),
+                false => trap.clone().into(),
             };
             editor.replace_body(function, body);
         }

@@ -15,6 +15,7 @@ use crate::editor::ModuleEditor;
 use crate::error::Result;
 use crate::exports::{STACK_LOW, STACK_POINTER, STACK_SIZE};
 use crate::index::{ModuleIndex, i32_constant};
+use crate::null_checks::NullGuard;
 use crate::patch::Immediate;
 
 /// The bytes below the stack pointer that LLVM lets a leaf function use without moving it.
@@ -88,8 +89,10 @@ impl StackChecks {
         let ((low, low_operand, _), (size, size_operand, _)) =
             (find(STACK_LOW)?, find(STACK_SIZE)?);
         // The linker puts the main thread's stack at address 0.
-        editor.set(low_operand, Immediate::I32(RED_ZONE));
-        editor.set(size_operand, Immediate::I32(top.wrapping_sub(RED_ZONE)));
+        let unusable = NullGuard::of(module).map_or(0, NullGuard::lowest_usable_address);
+        let lowest = unusable.cast_signed() + RED_ZONE;
+        editor.set(low_operand, Immediate::I32(lowest));
+        editor.set(size_operand, Immediate::I32(top.wrapping_sub(lowest)));
         Some(Self { pointer, bounds: StackBounds::Program { low, size } })
     }
 

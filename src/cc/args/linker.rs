@@ -66,6 +66,11 @@ pub fn parse(request: &mut Request, pending: PendingValue, arg: &OsStr) -> Pendi
         (_, "-z") => return PendingValue::Keyword,
         (_, "-l") => return PendingValue::Library,
         (_, "-L") => return PendingValue::LibraryDirectory,
+        (_, "--no-stack-first") => {
+            // Data would lie at the addresses that count as null.
+            request.omits_null_checks = true;
+            request.link_args.push(linker(arg));
+        }
         _ if text.starts_with("-zstack-size=") => request.link_args.push(linker(arg)),
         _ if is_in(ELF_WITH_VALUE, &text) => {
             request.elf_options.push(text.into_owned());

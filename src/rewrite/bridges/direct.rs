@@ -34,7 +34,7 @@ pub fn bridge_direct_calls(module: &ModuleIndex<'_>) -> Result<Option<Vec<u8>>> 
         let signatures = module.signature_of(stub).zip(module.signature_of(target));
         let Some((caller, callee)) = signatures else { continue };
         if caller.can_call(callee, results_used.contains(&stub)) {
-            editor.replace_body(stub, bridge(caller, callee, target).into_raw_body());
+            editor.replace_body(stub, bridge(caller, callee, target).into());
         } else {
             editor.rename(stub, format!("`{name}`, which has type {callee}, called as {caller}"));
         }

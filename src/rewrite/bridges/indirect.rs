@@ -22,7 +22,7 @@ use crate::index::{ModuleIndex, payloads};
 use crate::patch::ModulePatch;
 use crate::resumable::FROM_C_EXPORT;
 use crate::signature::{Scalar, Signature};
-use crate::validation::MAX_BODY_BYTES;
+use crate::validation::{MAX_BODY_BYTES, MAX_LOCALS};
 
 /// Bound the generated code. Calls and callees beyond these limits still trap on a mismatch.
 const MAX_CALL_SITES: usize = 1 << 18;
@@ -32,8 +32,6 @@ const MAX_CALLEE_TYPES: usize = 256;
 /// functions come first, so those without a name are usually from libraries.
 const MAX_NAMED_CALLEES: usize = 512;
 const MAX_NAME_LEN: usize = 300;
-/// A rewritten function must not exceed the limit of a valid one.
-const MAX_DECLARED_LOCALS: u64 = 49_000;
 
 /// Rewrites the indirect calls of a valid module. Returns `None` if there are none to rewrite.
 pub fn bridge_indirect_calls(module: &ModuleIndex<'_>, is_c: bool) -> Result<Option<Vec<u8>>> {
@@ -206,18 +204,14 @@ impl CallRewriter<'_> {
         body: &FunctionBody<'_>,
         sites: &[CallSite],
     ) -> Result<()> {
-        let parameters = self.module.parameters_of(function)?.len();
-        let (mut locals, mut declared) = (body.get_locals_reader()?, 0);
-        for _ in 0..locals.get_count() {
-            declared += u64::from(locals.read()?.0);
-        }
-        if declared > MAX_DECLARED_LOCALS {
+        let locals = self.module.local_count(function, body)?;
+        if locals >= MAX_LOCALS {
             return Ok(());
         }
         // Declare one more local, for the pointer.
-        let pointer = u32::try_from(parameters as u64 + declared)?;
+        let pointer = u32::try_from(locals)?;
         let mut patch = ModulePatch::new(self.module.wasm, body.range());
-        patch.add_local(body)?;
+        patch.add_locals(body, &[wasm_encoder::ValType::I32])?;
         for site in sites {
             let paths = self.paths(site.ty)?;
             // A selector's fallback keeps its frame, which a tail call must not.
@@ -229,8 +223,8 @@ impl CallRewriter<'_> {
                 bridge.write_call(code.local_set(pointer), pointer, site.is_tail_call);
             }
         }
-        let rewritten = patch.finish()?;
-        if rewritten.len() <= MAX_BODY_BYTES {
+        let rewritten = patch.finish_body()?;
+        if rewritten.bytes.len() <= MAX_BODY_BYTES {
             self.editor.replace_body(function, rewritten);
         }
         Ok(())

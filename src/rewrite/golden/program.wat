@@ -26,4 +26,5 @@
     (call_indirect (param i32) (result i32)
       (call $stub (call $trap) (i32.const 2)) (call $cancel (i32.const 1))))
   (@custom ".debug_info" "x")
+  (@custom "faasm.null-checks" "")
   (@producers (processed-by "clang" "22")))

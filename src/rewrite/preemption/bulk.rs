@@ -5,15 +5,17 @@
 //! loads and stores, and have a safepoint only for larger ones.
 //!
 //! They behave exactly like the instructions: all loads precede all stores, so ranges may overlap,
-//! and the last byte is stored first, so nothing is written if a range is out of bounds.
+//! and the last byte is stored first, so nothing is written if a range is out of bounds. In a module
+//! with [null checks](crate::null_checks), they also trap if a range starts at a null address.
 
 use wasm_encoder::{BlockType, Function, InstructionSink, MemArg, ValType};
 
 use super::layout::Layout;
+use crate::null_checks::{MAX_INLINE_COPY, NullGuard};
 
 /// The largest range that the functions handle themselves. wasmtime also inlines copies of a
 /// constant length up to this one.
-pub const MAX_SMALL_LEN: u32 = 128;
+pub const MAX_SMALL_LEN: u32 = MAX_INLINE_COPY;
 
 /// The parameters, which are the operands of the instructions.
 const TARGET: u32 = 0;
@@ -45,7 +47,11 @@ impl BulkOperation {
 
     pub fn function(self, layout: &Layout) -> Function {
         let mut function = Function::new([(1, ValType::V128)]);
-        let mut writer = BulkWriter { operation: self, code: function.instructions() };
+        let mut writer = BulkWriter {
+            operation: self,
+            null_guard: layout.null_guard,
+            code: function.instructions(),
+        };
         writer.code.block(BlockType::Empty);
         writer.leave_unless_small();
         if self == Self::Fill {
@@ -63,6 +69,14 @@ impl BulkOperation {
     pub fn general_function(self, layout: &Layout) -> Function {
         let mut function = Function::new([]);
         let code = &mut function.instructions();
+        if let Some(guard) = layout.null_guard {
+            code.local_get(LEN).if_(BlockType::Empty);
+            guard.write_probe(code, TARGET);
+            if self == Self::Copy {
+                guard.write_probe(code, SOURCE);
+            }
+            code.end();
+        }
         code.local_get(TARGET).local_get(SOURCE).local_get(LEN);
         match self {
             Self::Copy => code.memory_copy(0, 0),
@@ -78,6 +92,7 @@ impl BulkOperation {
 
 struct BulkWriter<'a> {
     operation: BulkOperation,
+    null_guard: Option<NullGuard>,
     code: InstructionSink<'a>,
 }
 
@@ -135,6 +150,14 @@ impl BulkWriter<'_> {
         if let Some(bytes) = before_end {
             self.code.local_get(LEN).i32_add().i32_const(bytes.cast_signed()).i32_sub();
         }
+        if let Some(guard) = self.null_guard {
+            guard.write_subtraction(&mut self.code);
+        }
+    }
+
+    fn memarg(&self, offset: u32) -> MemArg {
+        let offset = offset + self.null_guard.map_or(0, NullGuard::size);
+        MemArg { offset: offset.into(), align: 0, memory_index: 0 }
     }
 
     fn pattern(&mut self, width: u32) {
@@ -147,7 +170,7 @@ impl BulkWriter<'_> {
     }
 
     fn load(&mut self, width: u32, offset: u32) {
-        let at = memarg(offset);
+        let at = self.memarg(offset);
         match width {
             1 => self.code.i32_load8_u(at),
             2 => self.code.i32_load16_u(at),
@@ -158,7 +181,7 @@ impl BulkWriter<'_> {
     }
 
     fn store(&mut self, width: u32, offset: u32) {
-        let at = memarg(offset);
+        let at = self.memarg(offset);
         match width {
             1 => self.code.i32_store8(at),
             2 => self.code.i32_store16(at),
@@ -167,8 +190,4 @@ impl BulkWriter<'_> {
             _ => self.code.v128_store(at),
         };
     }
-}
-
-fn memarg(offset: u32) -> MemArg {
-    MemArg { offset: offset.into(), align: 0, memory_index: 0 }
 }

@@ -11,14 +11,13 @@ use super::layout::{INTEGER_SLOTS, Layout, VECTOR_SLOTS};
 use super::loops::{self, LocalSet, LoopInfo};
 use super::placement::{PlacedSafepoint, place_safepoints};
 use crate::error::Result;
+use crate::offsets::RewrittenBody;
 use crate::patch::ModulePatch;
-
-/// The most locals that a valid function has, including its parameters.
-const MAX_LOCALS: usize = 50_000;
+use crate::validation::MAX_LOCALS;
 
 #[derive(Default)]
 pub struct InstrumentedFunction {
-    pub body: Vec<u8>,
+    pub body: RewrittenBody,
     /// Marks the branch of every safepoint, and the code for unwinding, as unlikely.
     pub hints: Vec<BranchHint>,
     /// The number of slots up to the last one that the function uses.
@@ -82,7 +81,7 @@ impl FunctionInstrumenter<'_> {
         let (locals, local_count) = local_types(parameters, body)?;
         let mut budget_local = None;
         if loops.iter().any(|it| !it.has_call) && local_count < MAX_LOCALS {
-            patch.add_local(body)?;
+            patch.add_locals(body, &[wasm_encoder::ValType::I32])?;
             budget_local = Some(u32::try_from(local_count)?);
         }
         // Keeps the size of the result proportional to that of the function.
@@ -136,7 +135,7 @@ impl FunctionInstrumenter<'_> {
                 savable -= saved.len();
             }
         }
-        result.body = patch.finish()?;
+        result.body = patch.finish_body()?;
         Ok(result)
     }
 

@@ -4,6 +4,7 @@ use wasm_encoder::{BlockType, Function, InstructionSink};
 
 use crate::editor::Renumbering;
 use crate::index::ModuleIndex;
+use crate::null_checks::NullGuard;
 
 /// The module from which the added imports come. A guest cannot import from it.
 pub const IMPORT_MODULE: &str = "faasm:preemption";
@@ -33,6 +34,7 @@ pub struct Layout {
     pub poll: u32,
     /// Whether the guest's first memory exists and has 32-bit addresses.
     pub has_memory32: bool,
+    pub null_guard: Option<NullGuard>,
 }
 
 impl Layout {
@@ -43,6 +45,7 @@ impl Layout {
             budget: module.global_count(),
             poll: module.functions.len() as u32 + count,
             has_memory32: module.memories.first().is_some_and(|it| !it.memory64),
+            null_guard: NullGuard::of(module),
         }
     }
 

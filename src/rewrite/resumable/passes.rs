@@ -87,7 +87,7 @@ pub fn instrument(module: &ModuleIndex<'_>) -> Result<Vec<u8>> {
         let ty = ty.unwrap_func().clone();
         let plan = plan_function(&body, function.into_validator(Default::default()), &stops)?;
         let (body, used) = write_function(index, &plan, &ty, &layout)?;
-        (slots, size) = (used.max(slots), size + body.len());
+        (slots, size) = (used.max(slots), size + body.bytes.len());
         if size > MAX_CODE_BYTES {
             return Err(RewriteError::TooComplex);
         }

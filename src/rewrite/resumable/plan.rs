@@ -23,6 +23,8 @@ pub struct FunctionPlan {
     pub code: Vec<u8>,
     /// The others, each with the offset in `code` at which it belongs.
     pub steps: Vec<(usize, PlanStep)>,
+    /// The offset of each original instruction in the module, and its offset in `code`.
+    pub origins: Vec<(usize, usize)>,
     /// The first is the body of the function.
     pub regions: Vec<EntryRegion>,
     /// The types of the parameters, the original locals and those for operands.

@@ -18,6 +18,7 @@ use crate::validation::MAX_BODY_BYTES;
 
 struct ReachableInstruction<'a> {
     operator: Operator<'a>,
+    offset: usize,
     bytes: &'a [u8],
     /// Whether it opens a block that contains a site.
     holds_sites: bool,
@@ -51,7 +52,7 @@ fn reachable_instructions<'a>(
             without_sites.drain(..).for_each(|at| found[at].holds_sites = true);
         }
         let bytes = &body.as_bytes()[start - base..reader.original_position() - base];
-        found.push(ReachableInstruction { operator, bytes, holds_sites: false });
+        found.push(ReachableInstruction { operator, offset: start, bytes, holds_sites: false });
     }
     Ok(found)
 }
@@ -80,6 +81,7 @@ pub fn plan_function(
     instructions.pop();
     let mut instructions = instructions.iter().peekable();
     while let Some(instruction) = instructions.next() {
+        reader.plan.origins.push((instruction.offset, reader.plan.code.len()));
         if let Some(kind) = stops.site(&instruction.operator) {
             // A bridge accepts more types of callee if the `drop` stays next to the call.
             let has_result = reader.arity(&instruction.operator)?.1 > 0;

@@ -9,6 +9,7 @@ use super::plan::{
     BlockLabel, BlockOpener, FunctionPlan, PlanStep, ResumePoint, ResumeTarget, catch_label,
 };
 use crate::error::{Result, RewriteError};
+use crate::offsets::{OffsetMap, RewrittenBody};
 use crate::validation::MAX_BODY_BYTES;
 
 /// The level of the block that a function leaves with the header of its frame.
@@ -20,7 +21,7 @@ pub fn write_function(
     plan: &FunctionPlan,
     ty: &FuncType,
     layout: &FrameLayout,
-) -> Result<(Vec<u8>, u32)> {
+) -> Result<(RewrittenBody, u32)> {
     let locals = RoundtripReencoder.val_types(plan.locals.clone())?;
     let declared = Function::new_with_locals_types(locals[ty.params().len()..].iter().copied());
     let mut writer = FunctionWriter {
@@ -34,7 +35,9 @@ pub fn write_function(
     };
     writer.code().block(BlockType::Result(ValType::I64));
     let mut copied = 0;
+    let mut code_offsets = OffsetMap::default();
     for (offset, step) in &plan.steps {
+        code_offsets.add_run(copied, writer.body.len(), *offset - copied);
         writer.body.extend(&plan.code[copied..*offset]);
         copied = *offset;
         writer.write_step(step)?;
@@ -42,6 +45,7 @@ pub fn write_function(
             return Err(RewriteError::TooComplex);
         }
     }
+    code_offsets.add_run(copied, writer.body.len(), plan.code.len() - copied);
     writer.body.extend(&plan.code[copied..]);
     writer.code().return_().end().call(layout.push_frame).if_(BlockType::Empty);
     for parameter in ty.params() {
@@ -52,7 +56,11 @@ pub fn write_function(
         write_zero(&mut writer.code(), RoundtripReencoder.val_type(*result)?);
     }
     writer.code().end();
-    Ok((writer.body, writer.slots))
+    let mut offsets = OffsetMap::default();
+    for (original, in_code) in &plan.origins {
+        offsets.add_run(*original, code_offsets.get(*in_code).expect("all code was copied"), 0);
+    }
+    Ok((RewrittenBody { bytes: writer.body, offsets }, writer.slots))
 }
 
 struct FunctionWriter<'a> {
