@@ -34,7 +34,9 @@ const MAX_MEDIAN: usize = 200;
 
 /// The files that may use `unsafe`. Each block needs a safety argument.
 const UNSAFE: &[&str] = &[
+    "src/instance/cpu_clock.rs",
     "src/instance/deserialize.rs",
+    "src/instance/inspection/sample_timer.rs",
     "src/instance/memory/mapping.rs",
     "src/instance/memory/image.rs",
     "src/instance/memory/mirror.rs",

@@ -241,6 +241,9 @@ pub struct FunctionOptions {
     /// Whether modules with threads may run. They need shared memories, which wasmtime's security
     /// policy does not cover. Set it to the same value on all nodes.
     pub threads: bool,
+    /// Whether to write the names of guests' functions to /tmp/perf-PID.map, for Linux's `perf`. The
+    /// file has the functions of all users, and only grows.
+    pub perf_map: bool,
     /// Whether instances may reuse memory pages that the node has wiped itself, which makes starts
     /// faster. If false, all pages are returned to the kernel after each call.
     pub warm_pool: bool,
@@ -261,6 +264,7 @@ impl Default for FunctionOptions {
             sockets: 4096,
             network_rate: 1 << 30,
             threads: true,
+            perf_map: false,
             warm_pool: true,
             busy_poll_percent: 100,
         }

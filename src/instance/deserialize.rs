@@ -5,6 +5,8 @@ use bytes::Bytes;
 use faasm_types::id::BlobHash;
 use wasmtime::{Engine, Module};
 
+use super::inspection::symbols::ModuleLines;
+
 /// An artifact that is safe to load because its hash has been verified.
 pub struct TrustedArtifact(Bytes);
 
@@ -15,12 +17,29 @@ impl TrustedArtifact {
         (BlobHash::of(&bytes) == expected).then_some(Self(bytes))
     }
 
-    /// Serializes a module that this process compiled. A trailing byte records whether it may run
-    /// in the warm pool.
-    pub fn from_module(module: &Module, allows_warm_pool: bool) -> wasmtime::Result<Self> {
-        let mut code = module.serialize()?;
-        code.push(allows_warm_pool.into());
-        Ok(Self(code.into()))
+    /// Serializes a module that this process compiled. The code is followed by its line table, the
+    /// length of that, and a byte that records whether the module may run in the warm pool.
+    pub fn from_module(
+        module: &Module,
+        lines: &[u8],
+        allows_warm_pool: bool,
+    ) -> wasmtime::Result<Self> {
+        let mut bytes = module.serialize()?;
+        bytes.extend_from_slice(lines);
+        bytes.extend(u32::try_from(lines.len())?.to_le_bytes());
+        bytes.push(allows_warm_pool.into());
+        Ok(Self(bytes.into()))
+    }
+
+    /// Copies the line table, so that the rest of the artifact can be freed.
+    pub fn lines(&self) -> ModuleLines {
+        self.code_and_lines().map(|(_, lines)| lines).filter(|it| !it.is_empty()).map(Into::into)
+    }
+
+    fn code_and_lines(&self) -> Option<(&[u8], &[u8])> {
+        let (_, rest) = self.0.split_last()?;
+        let (rest, len) = rest.split_last_chunk()?;
+        rest.split_at_checked(rest.len().checked_sub(u32::from_le_bytes(*len) as usize)?)
     }
 
     pub fn bytes(&self) -> &Bytes {
@@ -32,7 +51,7 @@ impl TrustedArtifact {
     }
 
     pub fn load(&self, engine: &Engine) -> wasmtime::Result<Module> {
-        let code = self.0.split_last().map_or(&[][..], |(_, code)| code);
+        let code = self.code_and_lines().map_or(&[][..], |(code, _)| code);
         // SAFETY: `deserialize` requires bytes produced by `serialize`, which `from_module` calls.
         // Their BLAKE3 hash matches the artifact of a member that compiled the module itself, and
         // cluster members are trusted with native code: see `verify`. wasmtime's own header check

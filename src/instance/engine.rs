@@ -1,14 +1,17 @@
 //! Configures the wasmtime engines: instance pools, copy-on-write images and fibers.
 
 use std::hash::{Hash, Hasher};
+use std::num::NonZeroUsize;
 
 use faasm_rewrite::{MAX_WARM_TABLE_ELEMENTS, TRANSFORM_VERSION};
 use faasm_wire::function::FunctionLimits;
 use wasmtime::{
     Config, Enabled, Engine, InstanceAllocationStrategy, OptLevel, PoolingAllocationConfig,
+    ProfilingStrategy,
 };
 
 use super::address_space::AddressLayout;
+use super::inspection::capture::MAX_FRAMES;
 use super::memory::stack_cache::StackCache;
 
 /// The host page size that the warm pool requires, in bytes.
@@ -100,7 +103,11 @@ pub fn supports_warm_pool() -> bool {
 }
 
 /// Builds an engine with a pool. The address space must be ample.
-pub fn build(kind: PoolKind, slots: usize) -> wasmtime::Result<Engine> {
+pub fn build(
+    kind: PoolKind,
+    slots: usize,
+    profiling: ProfilingStrategy,
+) -> wasmtime::Result<Engine> {
     let count = u32::try_from(slots)?;
     let heaps = match kind {
         // The host cannot clean a GC heap.
@@ -129,15 +136,25 @@ pub fn build(kind: PoolKind, slots: usize) -> wasmtime::Result<Engine> {
         PoolKind::Cold => pool.table_keep_resident(RESIDENT_TABLE_BYTES),
     };
 
-    Engine::new(config().allocation_strategy(InstanceAllocationStrategy::Pooling(pool)))
+    Engine::new(
+        config().profiler(profiling).allocation_strategy(InstanceAllocationStrategy::Pooling(pool)),
+    )
 }
 
 /// Builds the engine for modules with threads and for snapshots. It has no pool, because a shared
 /// memory cannot be pooled, threads must not use up the slots of instances, and a snapshot replaces
 /// the mappings of its memory. It also runs the instances that do not fit a slot or find none free,
 /// and keeps up to `free_stacks` stacks for reuse.
-pub fn build_without_pool(free_stacks: usize) -> wasmtime::Result<Engine> {
-    Engine::new(config().shared_memory(true).with_host_stack(StackCache::new(free_stacks)))
+pub fn build_without_pool(
+    free_stacks: usize,
+    profiling: ProfilingStrategy,
+) -> wasmtime::Result<Engine> {
+    Engine::new(
+        config()
+            .profiler(profiling)
+            .shared_memory(true)
+            .with_host_stack(StackCache::new(free_stacks)),
+    )
 }
 
 /// Builds an engine that only compiles.
@@ -161,6 +178,7 @@ fn config() -> Config {
     }
     config
         .max_wasm_stack(layout.stack as usize)
+        .wasm_backtrace_max_frames(NonZeroUsize::new(MAX_FRAMES))
         .async_stack_size(layout.fiber_stack())
         // Safepoints mark their slow paths with hints.
         .wasm_branch_hinting(true)
@@ -194,6 +212,10 @@ mod tests {
     use super::*;
     use crate::memory::native_stack;
 
+    fn build(kind: PoolKind, slots: usize) -> wasmtime::Result<Engine> {
+        super::build(kind, slots, ProfilingStrategy::None)
+    }
+
     fn compile(engine: &Engine, text: &str) -> Module {
         Module::new(engine, wat::parse_str(text).unwrap()).unwrap()
     }
@@ -224,7 +246,10 @@ mod tests {
         let of = |kind, instances| fingerprint(&build(kind, instances).unwrap());
         assert_eq!(of(PoolKind::Cold, 1), of(PoolKind::Cold, 2));
         assert_eq!(of(PoolKind::Cold, 1), of(PoolKind::Warm, 1));
-        assert_eq!(of(PoolKind::Cold, 1), fingerprint(&build_without_pool(1).unwrap()));
+        assert_eq!(
+            of(PoolKind::Cold, 1),
+            fingerprint(&build_without_pool(1, ProfilingStrategy::None).unwrap())
+        );
         assert_eq!(of(PoolKind::Cold, 1), fingerprint(&build_compiler().unwrap()));
     }
 

@@ -29,7 +29,8 @@
 //! | `threads` | guest threads |
 //! | `termination`, `outputs` | the call's result, and the data that it leaves behind |
 //! | `files`, `layers` | the guest's file system, and the read-only trees in it |
-//! | `guest_clock`, `process_ids` | the guest's clocks and its process id |
+//! | `guest_clock`, `cpu_clock`, `process_ids` | the guest's clocks and its process id |
+//! | `inspection` | stacks and profiles |
 //! | `libraries`, `library_turns` | dynamic linking, and each user's share of the compiler for it |
 //! | `memory` | limits on guest memory, waits for it, mappings in it, and access to it from other threads |
 //! | `network` | network rules and sockets |
@@ -45,6 +46,7 @@ mod cache;
 pub mod checkpoint;
 mod contention;
 mod count;
+mod cpu_clock;
 mod delivery;
 mod deserialize;
 mod engine;
@@ -53,6 +55,7 @@ pub mod files;
 pub mod guest_clock;
 pub mod host;
 mod image;
+mod inspection;
 pub mod layers;
 mod libraries;
 mod library_turns;
@@ -96,6 +99,8 @@ use tracing::Instrument;
 pub use activity::WaitKind;
 pub use bridges::CallbackValues;
 use delivery::{RunningTask, failure};
+pub use inspection::call::ThreadStack;
+pub use inspection::profile::ProfileSamples;
 use network::NetworkPolicy;
 use network::rules::NetworkRule;
 pub use ranks::{AttachedRank, RankEvent, RankProvider};

@@ -23,6 +23,7 @@ use wasmtime::{Engine, Extern, Linker, Module, StoreContextMut};
 use super::artifact::{ArtifactDirectory, ArtifactFile};
 use super::cache::{LoadingCache, SharedLoad};
 use super::deserialize::{TrustedArtifact, copy_module};
+use super::inspection::symbols::ModuleLines;
 use super::library_turns::LibraryLoadTurns;
 use super::memory::files::no_descriptor_error;
 use super::metrics::FunctionMetrics;
@@ -61,8 +62,8 @@ pub struct InstancePool {
 }
 
 impl InstancePool {
-    fn link(&self, module: &Module) -> Result<ReadyModule, ModuleError> {
-        let mut ready = ReadyModule::new(&self.linker, module)?;
+    fn link(&self, module: &Module, lines: ModuleLines) -> Result<ReadyModule, ModuleError> {
+        let mut ready = ReadyModule::new(&self.linker, module, lines)?;
         ready.slots = Some(self.slots.for_module());
         Ok(ready)
     }
@@ -195,18 +196,23 @@ impl ModuleLoader {
         let module = module.clone();
         // Concurrent calls share one copy, which a cancellation does not interrupt.
         let task = self.control.spawn(async move {
-            let copy = || this.clone().copy_without_pool(module.module.clone());
+            let copy =
+                || this.clone().copy_without_pool(module.module.clone(), module.lines.clone());
             module.without_pool.get_or_try_init(copy).await.cloned()
         });
         task.await.map_err(task_error)?
     }
 
-    async fn copy_without_pool(self: Arc<Self>, module: Module) -> LoadedModule {
+    async fn copy_without_pool(
+        self: Arc<Self>,
+        module: Module,
+        lines: ModuleLines,
+    ) -> LoadedModule {
         let control = self.control.clone();
         let copy = move || {
             let code = copy_module(&module, self.without_pool.engine())
                 .map_err(|error| ModuleError::Unavailable(format!("{error:#}")))?;
-            ReadyModule::new(&self.without_pool, &code).map(Arc::new)
+            ReadyModule::new(&self.without_pool, &code, lines).map(Arc::new)
         };
         control.spawn_blocking(copy).await.map_err(task_error)?
     }
@@ -295,8 +301,10 @@ impl ModuleLoader {
     ) -> Result<(), ModuleError> {
         self.source.wait_recorded(&wasm).await;
         if self.source.recorded_artifact(&wasm, self.fingerprint).is_none() {
-            let serialize =
-                move || TrustedArtifact::from_module(&ready.module, ready.warm.is_some());
+            let serialize = move || {
+                let lines = ready.lines.as_deref().unwrap_or_default();
+                TrustedArtifact::from_module(&ready.module, lines, ready.warm.is_some())
+            };
             let artifact = self.control.spawn_blocking(serialize).await.map_err(task_error)?;
             let artifact =
                 artifact.map_err(|error| ModuleError::Unavailable(format!("{error:#}")))?;
@@ -412,18 +420,19 @@ impl ModuleLoader {
         let has_threads = shared_memory(module).is_some();
         storage_limits::check(&module.resources_required(), has_threads)
             .map_err(|error| invalid(error.into()))?;
+        let lines = artifact.lines();
         if has_threads {
             let threaded = self.threaded.as_ref().ok_or_else(threads_disabled)?;
             let module = artifact.load(threaded.engine()).map_err(invalid)?;
-            return ReadyModule::new(threaded, &module).map(Arc::new);
+            return ReadyModule::new(threaded, &module, lines).map(Arc::new);
         }
         let Some(cold) = self.cold.as_ref().filter(|_| self.has_pool(module.engine())) else {
-            return ReadyModule::new(&self.without_pool, module).map(Arc::new);
+            return ReadyModule::new(&self.without_pool, module, lines).map(Arc::new);
         };
-        let mut ready = cold.link(module)?;
+        let mut ready = cold.link(module, lines.clone())?;
         if let Some(pool) = self.warm.as_ref().filter(|_| artifact.allows_warm_pool()) {
             let module = artifact.load(pool.linker.engine()).map_err(invalid)?;
-            let warm = pool.link(&module)?.with_cleaning();
+            let warm = pool.link(&module, lines)?.with_cleaning();
             ready.size += warm.size;
             ready.warm = Some(Arc::new(warm));
         }
@@ -448,7 +457,11 @@ impl ModuleLoader {
         // for each thread. This one is dropped with the module.
         let compile = || {
             let module = Module::from_binary(&engine::build_compiler()?, &bytes)?;
-            TrustedArtifact::from_module(&module, allows_warm_pool)
+            TrustedArtifact::from_module(
+                &module,
+                &faasm_rewrite::lines::extract(&bytes)?,
+                allows_warm_pool,
+            )
         };
         let compiled = match TestCacheEntry::of(&bytes, self.fingerprint, allows_warm_pool) {
             Some(entry) => entry.get_or_compile(compile),

@@ -9,6 +9,7 @@ use tokio::sync::{OnceCell, OwnedSemaphorePermit};
 use wasmtime::{ExternType, InstancePre, Linker, MemoryType, Module, ModuleExport};
 
 use super::ModuleError;
+use super::inspection::symbols::ModuleLines;
 use super::memory::reset::InitialPages;
 use super::pool::{ModuleSlots, PoolSlot};
 use super::snapshots::FunctionSnapshotExports;
@@ -58,6 +59,7 @@ pub struct ReadyModule {
     pub imports: ModuleImports,
     pub module: Module,
     pub exports: ModuleExports,
+    pub lines: ModuleLines,
     /// The initial size of the largest memory, in bytes.
     pub initial_bytes: u64,
     /// The number of memories after the first.
@@ -79,9 +81,14 @@ pub struct ReadyModule {
 impl ReadyModule {
     /// Resolves the imports. An unknown function traps when it is called; any other unknown import
     /// makes every call fail. Both errors name the import.
-    pub fn new(linker: &Linker<InstanceState>, module: &Module) -> Result<Self, ModuleError> {
+    pub fn new(
+        linker: &Linker<InstanceState>,
+        module: &Module,
+        lines: ModuleLines,
+    ) -> Result<Self, ModuleError> {
         let range = module.image_range();
-        let size = (range.end as usize).saturating_sub(range.start as usize);
+        let size = (range.end as usize).saturating_sub(range.start as usize)
+            + lines.as_ref().map_or(0, |it| it.len());
         let exports = ModuleExports::of(module);
         let imports = match unsupported_import(module) {
             Some(error) => ModuleImports::Unknown(error),
@@ -101,6 +108,7 @@ impl ReadyModule {
             imports,
             module,
             exports,
+            lines,
             initial_bytes: pages.saturating_mul(PAGE),
             extra_memories,
             initial_pages,

@@ -37,6 +37,14 @@ pub struct InstanceOutputs {
 }
 
 impl InstanceOutputs {
+    /// Appends lines from the host, whatever the log's limit is.
+    pub fn append_to_log(&mut self, host: &dyn CallHost, lines: &str) {
+        let is_mid_line = self.log.last().is_some_and(|byte| *byte != b'\n');
+        let text = format!("{}{lines}", if is_mid_line { "\n" } else { "" });
+        host.on_log_write(text.as_bytes());
+        self.log = [&self.log[..], text.as_bytes()].concat().into();
+    }
+
     /// Stores all written data and releases file locks. Call this before reporting the outcome.
     pub async fn persist(
         &mut self,

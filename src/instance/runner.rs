@@ -21,6 +21,7 @@ use super::count::InstanceCount;
 use super::delivery::RunningTask;
 use super::files::{self, FileNamespace, FileSource, InstanceFiles, PathMode, PrivateRankFiles};
 use super::host::waits;
+use super::inspection::report;
 use super::layers::LayerCache;
 use super::loader::ModuleLoader;
 use super::memory::arbiter::MemoryArbiter;
@@ -34,7 +35,7 @@ use super::ranks::AttachedRank;
 use super::run_next::RunNextExecutor;
 use super::snapshots::{FunctionSnapshot, FunctionSnapshotCache, IdleInstances};
 use super::state::InstanceState;
-use super::task::{CallControl, CallHost, CallTask, TaskOutcome};
+use super::task::{CallControl, CallHost, CallTask, TaskOutcome, TerminationReason};
 use super::threads::ThreadedInstance;
 use super::time_slicing::{LongCallGate, TickClock};
 use super::wasm_instance::WasmInstance;
@@ -101,6 +102,7 @@ impl InstanceRunner {
         let task = &mut running.task;
         let control = task.control.clone();
         let pause = AttachedRank::of(task).and_then(|rank| rank.pause.clone());
+        let is_rank = task.rank.is_some();
         let mut instances = CallInstances::default();
         // Boxed to keep a blocked call small: every enclosing future would reserve space for this
         // one, some of them twice.
@@ -130,6 +132,9 @@ impl InstanceRunner {
             (None, None) => InstanceOutputs::default(),
         };
         instances.address_space = None;
+        if let Some(report) = stack_report(&control, is_rank) {
+            outputs.append_to_log(&*task.host, &report);
+        }
         if let Err(error) = outputs.persist(&task.host, &self.control).await {
             result = result.and(Err(error));
         }
@@ -200,6 +205,7 @@ impl InstanceRunner {
             true => Box::pin(self.rank_state(task, path_mode)).await.map_err(start_error)?,
             false => self.function_state(task, path_mode),
         };
+        state.libraries.program_lines = module.lines.clone();
         if module.exports.has_stack_bounds {
             state.memory_account.exempt_main_stack();
         }
@@ -340,11 +346,25 @@ impl InstanceRunner {
         mut guest: Pin<Box<impl Future<Output = Result<u8, CallError>>>>,
     ) -> Result<u8, CallError> {
         std::future::poll_fn(move |cx| match control.poll_terminated(cx) {
-            Some(reason) => Poll::Ready(Err(control.error(reason))),
-            None => control.time_poll(|| guest.as_mut().poll(cx)),
+            Some(reason) => {
+                if reason.records_stacks() {
+                    control.inspection.request_final_stacks();
+                }
+                Poll::Ready(Err(control.error(reason)))
+            }
+            None => control.time_poll(&control.clock, || guest.as_mut().poll(cx)).0,
         })
         .await
     }
+}
+
+/// The text for the log of a call that has trapped or run out of time. The stacks of a job's ranks
+/// at its deadline are left to its client, which groups them.
+fn stack_report(control: &CallControl, is_rank: bool) -> Option<String> {
+    use TerminationReason::{RunLimit, TimedOut};
+    let has_timed_out = matches!(control.termination_reason(), Some(TimedOut | RunLimit));
+    let timeout = || (has_timed_out && !is_rank).then(|| report::timeout(&control.final_stacks()));
+    control.inspection.end().or_else(timeout).filter(|text| !text.is_empty())
 }
 
 async fn wait_for_address_space(

@@ -8,7 +8,7 @@ use faasm_memory::NodeMemory;
 use faasm_util::busy_poll::BusyPoll;
 use faasm_util::quota::MappingQuota;
 use tokio::runtime::{Builder, Handle, Runtime};
-use wasmtime::{Engine, Linker};
+use wasmtime::{Engine, Linker, ProfilingStrategy};
 
 use super::actor::InstanceActors;
 use super::address_space::{AddressBudget, AddressLayout};
@@ -222,13 +222,15 @@ impl EngineLinkers {
             Ok(InstancePool { linker: linker(&engine)?, slots: PoolSlots::new(slots) })
         };
         let layout = AddressLayout::current();
-        let [cold, warm] = pool_engines(layout, slots, options.warm_pool);
+        let profiling =
+            if options.perf_map { ProfilingStrategy::PerfMap } else { ProfilingStrategy::None };
+        let [cold, warm] = pool_engines(layout, slots, options.warm_pool, profiling);
         // No call accounts for the address space of a free stack.
         let free_stacks = match layout.limit {
             Some(_) => 1,
             None => worker_count(options) * FREE_STACKS_PER_WORKER,
         };
-        let without_pool = linker(&engine::build_without_pool(free_stacks)?)?;
+        let without_pool = linker(&engine::build_without_pool(free_stacks, profiling)?)?;
         // No other engine can create a shared memory.
         let mut threaded = options.threads.then(|| without_pool.clone());
         if let Some(threaded) = &mut threaded {
@@ -245,7 +247,12 @@ impl EngineLinkers {
 }
 
 /// Builds the engines of the cold and the warm pool, as far as this machine supports them.
-fn pool_engines(layout: &AddressLayout, slots: usize, wants_warm: bool) -> [Option<Engine>; 2] {
+fn pool_engines(
+    layout: &AddressLayout,
+    slots: usize,
+    wants_warm: bool,
+    profiling: ProfilingStrategy,
+) -> [Option<Engine>; 2] {
     if let Some((limit, instances)) = layout.limit.zip(layout.instances()) {
         tracing::warn!(
             "the address space is limited to {} MiB, so the node has no instance pools, and runs \
@@ -257,14 +264,14 @@ fn pool_engines(layout: &AddressLayout, slots: usize, wants_warm: bool) -> [Opti
         );
         return [None, None];
     }
-    let cold = match engine::build(PoolKind::Cold, slots) {
+    let cold = match engine::build(PoolKind::Cold, slots, profiling) {
         Ok(engine) => engine,
         Err(error) => {
             tracing::warn!(%error, "failed to create the pools; instances will start more slowly");
             return [None, None];
         }
     };
-    let warm = wants_warm.then(|| warm_engine(slots)).flatten();
+    let warm = wants_warm.then(|| warm_engine(slots, profiling)).flatten();
     if native_stack::huge_pages_are_default()
         && let Err(error) = native_stack::disable_huge_pages()
     {
@@ -273,14 +280,14 @@ fn pool_engines(layout: &AddressLayout, slots: usize, wants_warm: bool) -> [Opti
     [Some(cold), warm]
 }
 
-fn warm_engine(slots: usize) -> Option<Engine> {
+fn warm_engine(slots: usize, profiling: ProfilingStrategy) -> Option<Engine> {
     if !engine::supports_warm_pool() {
         tracing::warn!(
             "the warm pool requires PAGEMAP_SCAN (Linux 6.7); instances will start more slowly"
         );
         return None;
     }
-    let built = engine::build(PoolKind::Warm, slots);
+    let built = engine::build(PoolKind::Warm, slots, profiling);
     if let Err(error) = &built {
         tracing::warn!(%error, "failed to create the warm pool; instances will start more slowly");
     }

@@ -18,6 +18,7 @@ use wasmtime::{Caller, Memory};
 use super::checkpoint::{ThreadHostState, ThreadUnwinder, time_until};
 use super::files::InstanceFiles;
 use super::guest_clock::UserClock;
+use super::inspection::thread::ThreadInspection;
 use super::libraries::LoadedLibraries;
 use super::log::GuestLog;
 use super::memory::arbiter::MemoryArbiter;
@@ -51,6 +52,7 @@ pub struct InstanceState {
     /// The instance's memory; `None` before instantiation, or if threads share the memory.
     pub memory: Option<Memory>,
     pub libraries: LoadedLibraries,
+    pub inspection: ThreadInspection,
     /// The current nesting depth of callbacks into the guest.
     pub callback_depth: u32,
     /// The permits for the stacks that callbacks have needed, except those of a pool slot.
@@ -154,6 +156,7 @@ impl InstanceState {
             limits,
             memory: None,
             libraries: LoadedLibraries::new(runner.modules.clone(), runner.libraries.clone()),
+            inspection: ThreadInspection::default(),
             callback_depth: 0,
             callback_stacks: Vec::new(),
             spare_stacks: None,
@@ -200,6 +203,7 @@ impl InstanceState {
             limits: self.limits.clone(),
             memory: None,
             libraries: self.libraries.sibling(),
+            inspection: ThreadInspection::default(),
             callback_depth: 0,
             callback_stacks: Vec::new(),
             spare_stacks: None,
@@ -248,6 +252,7 @@ impl InstanceState {
             is_rank: _,
             local_ranks: _,
             // The node's scheduling and accounting.
+            inspection: _,
             callback_stacks: _,
             spare_stacks: _,
             heap_mapping: _,
@@ -337,6 +342,11 @@ impl InstanceState {
             Some(thread) => &thread.group.stack_budget,
             None => self.memory_account.budget(),
         }
+    }
+
+    /// 0 for the main thread.
+    pub(super) fn thread_id(&self) -> u32 {
+        self.thread.as_ref().map_or(0, |thread| thread.id)
     }
 
     pub(super) fn process_id(&mut self) -> u32 {

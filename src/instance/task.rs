@@ -2,9 +2,9 @@
 //! outcome. It knows nothing about the cluster; chaining goes through [`CallHost`].
 
 use std::any::Any;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock, OnceLock};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use faasm_files::{FileTrees, TreeMount};
@@ -23,7 +23,11 @@ use parking_lot::Mutex;
 
 use super::activation::{GuestActorTarget, SharedActivationHost};
 use super::activity::{CallActivity, WaitKind};
+use super::cpu_clock::{FiberClock, monotonic_ns};
 use super::guest_clock::UserClock;
+use super::inspection;
+use super::inspection::call::{CallInspection, ThreadStack};
+use super::inspection::profile::ProfileSamples;
 use super::network::NetworkPolicy;
 use super::ranks::RankEvent;
 
@@ -331,6 +335,11 @@ impl TerminationReason {
         matches!(self, Self::Cancelled | Self::TimedOut)
     }
 
+    /// Whether a user may want to know where the call was.
+    pub(super) fn records_stacks(self) -> bool {
+        matches!(self, Self::Cancelled | Self::TimedOut | Self::RunLimit | Self::JobAborted)
+    }
+
     fn from_u8(value: u8) -> Option<Self> {
         use TerminationReason::*;
         [Cancelled, TimedOut, RunLimit, ParentLost, Stopping, SessionLapsed, JobAborted]
@@ -347,14 +356,18 @@ pub struct CallControl {
     message: OnceLock<String>,
     waker: AtomicWaker,
     started_us: AtomicU64,
-    /// Run time before the current poll.
+    /// The CPU time of the call's completed polls, and those of its threads.
+    cpu_time_ns: AtomicU64,
+    /// The duration of the same polls.
     run_time_ns: AtomicU64,
-    /// When the current poll started, in [`monotonic_ns`]; 0 between polls.
-    polled_at: AtomicU64,
+    /// Measures the polls of the call's own future, which runs the guest unless that has threads.
+    pub(super) clock: FiberClock,
+    pub(super) inspection: CallInspection,
     /// The call's log, until the call completes.
     pub(super) log_text: Mutex<Vec<u8>>,
     pub(super) activity: CallActivity,
-    pub(super) has_other_threads: AtomicBool,
+    /// The threads that have not exited; 0 for a module without threads.
+    pub(super) live_threads: AtomicU32,
     /// Whether an actor's last turn left something that hibernation would lose.
     pub(super) holds_resources: AtomicBool,
     /// These keep an actor's clocks from going backwards when it wakes.
@@ -362,12 +375,6 @@ pub struct CallControl {
     pub(super) earlier_cpu_time_ns: AtomicU64,
     /// Time before this, in [`monotonic_ns`], does not count towards the run-time limit.
     exempt_until: AtomicU64,
-}
-
-/// Nanoseconds since an arbitrary instant in this process; never 0.
-pub(super) fn monotonic_ns() -> u64 {
-    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-    u64::try_from(START.elapsed().as_nanos()).unwrap_or(u64::MAX).saturating_add(1)
 }
 
 impl CallControl {
@@ -431,7 +438,7 @@ impl CallControl {
 
     /// Whether more than one of the call's threads is alive.
     pub fn has_other_threads(&self) -> bool {
-        self.has_other_threads.load(Ordering::Relaxed)
+        self.live_threads.load(Ordering::Relaxed) > 1
     }
 
     /// Whether an actor between turns would lose nothing by hibernating, apart from its children.
@@ -450,28 +457,59 @@ impl CallControl {
         until != 0 && Duration::from_nanos(monotonic_ns().saturating_sub(until)) < limit
     }
 
-    /// Runs `poll` and counts its duration as run time.
-    pub fn time_poll<T>(&self, poll: impl FnOnce() -> T) -> T {
-        let start = monotonic_ns();
-        self.polled_at.store(start, Ordering::Relaxed);
-        let done = poll();
-        self.polled_at.store(0, Ordering::Relaxed);
-        self.add_run_time(monotonic_ns().saturating_sub(start));
-        done
+    /// Polls the fiber that `clock` measures, and adds its CPU time to the call's.
+    pub(super) fn time_poll<T>(
+        &self,
+        clock: &FiberClock,
+        poll: impl FnOnce() -> T,
+    ) -> (T, Duration) {
+        if self.inspection.is_active() {
+            inspection::thread::before_poll(&self.inspection);
+        }
+        let (result, times) = clock.time_poll(poll);
+        inspection::sample_timer::forbid_walk();
+        self.cpu_time_ns.fetch_add(times.cpu_ns, Ordering::Relaxed);
+        self.run_time_ns.fetch_add(times.elapsed.as_nanos() as u64, Ordering::Relaxed);
+        (result, times.elapsed)
     }
 
-    /// Adds run time of the call or of one of its threads.
-    pub(super) fn add_run_time(&self, ns: u64) {
-        self.run_time_ns.fetch_add(ns, Ordering::Relaxed);
-    }
-
-    /// The total run time, excluding waits.
+    /// How long the completed polls occupied workers, even while the kernel ran something else.
     pub fn run_time(&self) -> Duration {
-        let now = match self.polled_at.load(Ordering::Relaxed) {
-            0 => 0,
-            start => monotonic_ns().saturating_sub(start),
-        };
-        Duration::from_nanos(self.run_time_ns.load(Ordering::Relaxed).saturating_add(now))
+        Duration::from_nanos(self.run_time_ns.load(Ordering::Relaxed))
+    }
+
+    /// The CPU time of the polls that have completed.
+    pub(super) fn cpu_time_ns(&self) -> u64 {
+        self.cpu_time_ns.load(Ordering::Relaxed)
+    }
+
+    /// Asks each thread where it is. Returns the answers, and how many were missing at the deadline.
+    pub async fn stacks(&self, deadline: tokio::time::Instant) -> (Vec<ThreadStack>, usize) {
+        let request = self.inspection.request_stacks();
+        self.wake_for_inspection();
+        let expected = || self.live_threads.load(Ordering::Relaxed).max(1) as usize;
+        let _may_be_late = tokio::time::timeout_at(deadline, request.answered(expected)).await;
+        let answers = request.answers();
+        let missing =
+            if self.inspection.has_ended() { 0 } else { expected().saturating_sub(answers.len()) };
+        (answers, missing)
+    }
+
+    /// Where the threads were when the call failed or was aborted.
+    pub fn final_stacks(&self) -> Vec<ThreadStack> {
+        self.inspection.final_stacks()
+    }
+
+    /// Adds samples to a profile until that is dropped. Attaching it again makes blocked threads
+    /// report their waits so far.
+    pub fn attach_profile(&self, profile: &Arc<ProfileSamples>) {
+        self.inspection.attach_profile(profile);
+        self.wake_for_inspection();
+    }
+
+    fn wake_for_inspection(&self) {
+        self.inspection.wake_threads();
+        self.waker.wake();
     }
 
     /// Records when the call started, in microseconds since the Unix epoch.

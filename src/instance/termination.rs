@@ -2,17 +2,24 @@
 
 use std::io;
 
-use faasm_rewrite::exports::GENERATED_PREFIX;
-use faasm_rewrite::preemption;
 use faasm_types::errno::{CallError, Errno};
 use wasmtime::{Trap, UnknownImportError, WasmBacktrace};
 
 use super::address_space::AddressLayout;
+use super::inspection::report;
+use super::inspection::symbols::source_frames;
 use super::memory::budget::MemoryDenial;
 use super::memory::native_stack::NativeStackError;
 
-/// The number of stack frames included in a trap's message.
-const MAX_FRAMES: usize = 5;
+/// An access through a null pointer faults this far above its address; see `src/rewrite/null_checks`.
+const NULL_FAULT_BASE: u64 = 1 << 32;
+/// An address this close to 0, on either side, counts as a null pointer with an offset.
+const MAX_NULL_OFFSET: u64 = 64 << 10;
+
+/// The innermost frames of a failure, as they follow its cause in a message.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct TrapLocation(pub String);
 
 /// The error with which a host function terminates its guest.
 #[derive(Debug, thiserror::Error)]
@@ -80,7 +87,12 @@ pub fn result_from_error(
     // A guest that is denied memory usually traps by itself, as in abort(), and an instance that is
     // denied its initial memory never starts. Report the denial in both cases.
     if let Some(denial) = denial {
-        return Err(denial.error());
+        let mut denial = denial.error();
+        // It has probably ignored the result of `malloc`.
+        if let Some(cause) = null_pointer(error) {
+            denial.detail = format!("{}; then: {cause}{}", denial.detail, format_backtrace(error));
+        }
+        return Err(denial);
     }
     Err(CallError::new(Errno::Failed, describe(error)))
 }
@@ -143,29 +155,48 @@ fn native_stack_overflow(error: &wasmtime::Error) -> CallError {
 }
 
 fn describe(error: &wasmtime::Error) -> String {
-    match error.downcast_ref::<Trap>() {
-        Some(trap) => format!("{trap}{}", format_backtrace(error)),
-        None => format!("{}{}", error.root_cause(), format_backtrace(error)),
+    let trap = || error.downcast_ref::<Trap>().map(Trap::to_string);
+    let cause = null_pointer(error).or_else(trap).unwrap_or_else(|| error.root_cause().to_string());
+    format!("{cause}{}", format_backtrace(error))
+}
+
+/// Describes a trap, if a null pointer has caused it.
+fn null_pointer(error: &wasmtime::Error) -> Option<String> {
+    let trap = error.downcast_ref::<Trap>()?;
+    match (trap, fault_address(error)) {
+        (Trap::IndirectCallToNull, _) => Some(format!("{trap} (call through a null pointer)")),
+        (Trap::MemoryOutOfBounds, Some(address))
+            if address.abs_diff(NULL_FAULT_BASE) < MAX_NULL_OFFSET =>
+        {
+            let address = address.checked_signed_diff(NULL_FAULT_BASE)?;
+            Some(format!("{trap} through a null pointer (address {address})"))
+        }
+        // With a limited address space, the engine checks bounds explicitly, and reports no address.
+        (Trap::MemoryOutOfBounds, None) if AddressLayout::current().limit.is_some() => {
+            Some(format!("{trap} (possibly through a null pointer)"))
+        }
+        _ => None,
     }
 }
 
-/// Formats the innermost frames, with function names where the module has them.
+/// wasmtime does not export the type that holds the address, so only its text can be read.
+fn fault_address(error: &wasmtime::Error) -> Option<u64> {
+    error.chain().find_map(|cause| {
+        let text = cause.to_string();
+        let (digits, _) = text.strip_prefix("memory fault at wasm address 0x")?.split_once(' ')?;
+        u64::from_str_radix(digits, 16).ok()
+    })
+}
+
+/// Formats the innermost frames. Those of a failure during instantiation have no lines.
 fn format_backtrace(error: &wasmtime::Error) -> String {
-    let Some(trace) = error.downcast_ref::<WasmBacktrace>() else { return String::new() };
-    let mut text = String::new();
-    let is_generated = |name: &str| name.starts_with(GENERATED_PREFIX);
-    let frames = trace.frames().iter().filter(|it| !it.func_name().is_some_and(is_generated));
-    for frame in frames.take(MAX_FRAMES) {
-        text.push_str(if text.is_empty() { " in " } else { " < " });
-        match frame.func_name() {
-            Some(name) => text.push_str(name),
-            None => {
-                let original = frame.func_index().saturating_sub(preemption::IMPORTS.len() as u32);
-                text.push_str(&format!("function {original}"));
-            }
-        }
+    if let Some(TrapLocation(text)) = error.downcast_ref() {
+        return text.clone();
     }
-    text
+    let Some(trace) = error.downcast_ref::<WasmBacktrace>() else { return String::new() };
+    let frames = trace.frames().iter();
+    let frames = frames.flat_map(|it| source_frames(None, it.func_index(), it.func_name(), 0));
+    report::summary(&frames.collect::<Vec<_>>())
 }
 
 #[cfg(test)]

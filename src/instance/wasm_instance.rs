@@ -9,12 +9,14 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_util::quota::MappingPermit;
 use faasm_wire::calls::CallEntry;
 use wasmtime::{
-    CallHook, Extern, Func, Instance, ModuleExport, Ref, Result, Store, Trap, WasmParams,
-    WasmResults,
+    AsContextMut, CallHook, Extern, Func, Instance, ModuleExport, Ref, Result, Store, Trap,
+    WasmParams, WasmResults,
 };
 
 use super::checkpoint::ThreadOrigin;
 use super::host::preemption;
+use super::inspection::sample_timer::StackWalkWindow;
+use super::inspection::{self, failure};
 use super::memory::budget::{UNCHARGED_BYTES, UNCHARGED_WITH_STACK_BOUNDS};
 use super::memory::native_stack::NativeStacks;
 use super::memory::reset;
@@ -216,13 +218,15 @@ impl WasmInstance {
         result.map_err(|error| self.explain_trap(error, instance, CStack::Main))
     }
 
-    /// Replaces a trap that an overflow of the C stack caused with an error that says so.
+    /// Records the stack of a failure, and adds it to the error. A trap that an overflow of the C
+    /// stack caused is replaced with an error that says so.
     fn explain_trap(
         &mut self,
         error: wasmtime::Error,
         instance: Instance,
         stack: CStack,
     ) -> wasmtime::Error {
+        let error = failure::record_stack(self.store.as_context_mut(), error);
         let may_be_overflow = matches!(
             error.downcast_ref::<Trap>(),
             Some(Trap::MemoryOutOfBounds | Trap::UnreachableCodeReached)
@@ -432,7 +436,9 @@ fn new_store(module: &ReadyModule, state: InstanceState) -> Store<InstanceState>
     let mut store = Store::new(module.module.engine(), state);
     store.limiter_async(|state| state);
     let mut stacks = NativeStacks::default();
+    let mut window = StackWalkWindow::default();
     store.call_hook(move |mut context, transition| {
+        inspection::thread::on_transition(&mut context, &mut window, transition);
         if matches!(transition, CallHook::ReturningFromHost) && context.data().is_slice_over() {
             preemption::exhaust_budgets(&mut context)?;
         }

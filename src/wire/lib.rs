@@ -14,6 +14,7 @@ pub mod calls;
 pub mod consensus;
 pub mod function;
 pub mod gc;
+pub mod inspection;
 pub mod jobs;
 pub mod monitor;
 pub mod mpi;

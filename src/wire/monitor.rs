@@ -5,6 +5,7 @@ use faasm_types::id::{CallId, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::calls::CallTimes;
+use crate::inspection::{InspectionSubject, ProfileRequest};
 use crate::jobs::JobTraffic;
 
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
@@ -17,6 +18,10 @@ pub enum MonitorRequest {
     Activity(Box<ActivityQuery>),
     /// The response is a [`NodeResources`]. Since protocol version 13.
     Resources,
+    /// The response is a [`NodeStacks`](crate::inspection::NodeStacks). Since protocol version 14.
+    Stacks(Box<InspectionSubject>),
+    /// The response is a [`NodeProfile`](crate::inspection::NodeProfile). Since protocol version 14.
+    Profile(Box<ProfileRequest>),
 }
 
 /// The cores and memory that a node has for calls, and the demand for them.

@@ -19,6 +19,7 @@ use super::messages::ActivationState;
 use super::metadata::{MetadataAccess, capture_portable, restore_portable};
 use super::tracker::MemoryTracker;
 use crate::host::waits::block_state;
+use crate::inspection::thread::IDLE_ACTOR;
 use crate::memory::image::IMAGE_PAGE;
 use crate::module::ReadyModule;
 use crate::snapshots::obstacles;
@@ -136,7 +137,9 @@ impl TurnLoop<'_> {
             let state = self.state();
             state.end_slice_if_over().await;
             let next = signal.wait_for(|| host.next_command());
+            state.inspection.operation.function = Some(IDLE_ACTOR);
             let command = block_state(state, |_| WaitKind::Other, next).await;
+            state.inspection.operation.function = None;
             state.start_slice();
             match command {
                 ActorCommand::Message(message) => self.run_turn(message).await?,

@@ -2,7 +2,7 @@
 //! memory is ever created, because threads, pins and shared regions may write to it concurrently.
 
 use faasm_util::coop::yield_now;
-use wasmtime::{AsContextMut, Extern, Memory, Result, Store, Trap};
+use wasmtime::{AsContext, AsContextMut, Extern, Memory, Result, Trap};
 
 use crate::{Guest, InstanceState};
 
@@ -43,6 +43,13 @@ impl GuestMemory {
     pub fn base(self) -> *mut u8 {
         self.base as *mut u8
     }
+
+    /// Copies a small range, if it is within the memory.
+    pub(crate) fn read(self, ptr: u32, len: u32) -> Option<Vec<u8>> {
+        let mut bytes = Vec::new();
+        append(self, GuestSpan::check(ptr, len, self.size).ok()?, &mut bytes);
+        Some(bytes)
+    }
 }
 
 /// Returns the instance's memory. An error fails the call.
@@ -56,7 +63,8 @@ pub fn memory(caller: &mut Guest<'_>) -> Result<GuestMemory> {
 }
 
 /// The same outside a host call.
-pub(crate) fn memory_of(store: &Store<InstanceState>) -> Result<GuestMemory> {
+pub(crate) fn memory_of(store: impl AsContext<Data = InstanceState>) -> Result<GuestMemory> {
+    let store = &store.as_context();
     let (base, size) = match (&store.data().thread, store.data().memory) {
         (Some(thread), _) => {
             (thread.group.memory.data().as_ptr() as usize, thread.group.memory.data_size())

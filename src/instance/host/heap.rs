@@ -60,7 +60,7 @@ pub fn memory_handle(caller: &mut Guest<'_>) -> Result<Arc<MemoryHandle>> {
 
 /// The same outside a host call.
 pub(crate) fn memory_handle_of(store: &mut Store<InstanceState>) -> Result<Arc<MemoryHandle>> {
-    let memory = guest::memory_of(store)?;
+    let memory = guest::memory_of(&*store)?;
     Ok(open_handle(store.data_mut(), memory))
 }
 

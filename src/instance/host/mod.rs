@@ -48,7 +48,7 @@ pub mod wasi;
 
 use wasmtime::{Engine, Linker};
 
-use crate::{InstanceState, checkpoint, threads};
+use crate::{InstanceState, checkpoint, inspection, threads};
 pub(crate) use register::{imports, try_errno};
 
 /// Creates a linker with all host imports.
@@ -66,6 +66,7 @@ pub fn linker(engine: &Engine) -> wasmtime::Result<Linker<InstanceState>> {
     gemm::add(&mut linker)?;
     objects::add(&mut linker)?;
     threads::imports::add(&mut linker)?;
+    inspection::imports::add(&mut linker)?;
     preemption::add(&mut linker)?;
     checkpoint::add_imports(&mut linker)?;
     interrupts::add(&mut linker)?;

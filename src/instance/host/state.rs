@@ -174,7 +174,7 @@ pub fn fetch<T>(
     future: impl Future<Output = T>,
 ) -> impl Future<Output = T> {
     caller.data().note_poll();
-    waits::block_state(caller.data_mut(), move |call| call.activity.classify_fetch(bytes), future)
+    waits::block_state(caller, move |call| call.activity.classify_fetch(bytes), future)
 }
 
 /// Copies guest memory into the cached value, without pushing it.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use super::interrupts;
+use crate::inspection::thread::{WaitingGuest, observe_wait};
 use crate::{CallControl, CallHost, Guest, InstanceState, WaitKind};
 
 /// A wait was abandoned so that the guest can handle a signal or a thread cancellation.
@@ -56,16 +57,21 @@ pub async fn suspend<T>(caller: &mut Guest<'_>, future: impl Future<Output = T>)
     if let Poll::Ready(result) = futures_util::poll!(future.as_mut()) {
         return result;
     }
-    await_pending(caller.data_mut(), future).await
+    await_pending(caller, future).await
 }
 
 async fn await_pending<T>(
-    state: &mut InstanceState,
+    guest: &mut impl WaitingGuest,
     future: Pin<&mut impl Future<Output = T>>,
 ) -> T {
+    let state = guest.state();
     state.begin_wait();
     state.release_resources();
-    let result = future.await;
+    // The kind of a call's wait may be that of another thread.
+    let kind =
+        if state.thread.is_none() { state.control.activity.wait_kind() } else { WaitKind::Other };
+    let result = observe_wait(guest, kind, future).await;
+    let state = guest.state();
     state.acquire_resources().await;
     state.end_wait();
     result
@@ -90,12 +96,13 @@ pub fn block_for<T>(
     kind: WaitKind,
     future: impl Future<Output = T>,
 ) -> impl Future<Output = T> {
-    block_state(caller.data_mut(), move |_| kind, future)
+    block_state(caller, move |_| kind, future)
 }
 
-/// Like [`block_for`], but `kind` is called only if the future has to wait.
+/// Like [`block_for`], but `kind` is called only if the future has to wait. It also accepts an
+/// [`InstanceState`], but a stack that is requested meanwhile then has no frames.
 pub async fn block_state<T>(
-    state: &mut InstanceState,
+    guest: &mut impl WaitingGuest,
     kind: impl FnOnce(&CallControl) -> WaitKind,
     future: impl Future<Output = T>,
 ) -> T {
@@ -103,9 +110,10 @@ pub async fn block_state<T>(
     if let Poll::Ready(result) = futures_util::poll!(future.as_mut()) {
         return result;
     }
+    let state = guest.state();
     let _scope = WaitScope::begin(state, kind(&state.control));
     let _guard = report_blocked(state);
-    await_pending(state, future).await
+    await_pending(guest, future).await
 }
 
 /// Like [`block`], but drops the future if the guest's thread is interrupted before it is ready.

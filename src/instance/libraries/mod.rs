@@ -35,6 +35,7 @@ use self::references::{ResolveOutcome, SymbolReference};
 use super::activity::WaitKind;
 use super::host::guest;
 use super::host::waits::{block_for, suspend};
+use super::inspection::symbols::ModuleLines;
 use super::loader::ModuleLoader;
 use super::module::{ReadyModule, shared_memory};
 use super::{Guest, InstanceState};
@@ -61,6 +62,7 @@ pub struct LoadedLibraries {
     permits: Arc<MappingQuota>,
     /// The main program, once it is instantiated.
     pub program: Option<Instance>,
+    pub program_lines: ModuleLines,
     loaded: Vec<LoadedLibrary>,
     /// The table index of each known function, keyed by its raw `funcref`.
     table_slots: HashMap<usize, u32>,
@@ -124,6 +126,7 @@ impl LoadedLibraries {
             modules,
             permits,
             program: None,
+            program_lines: None,
             loaded: Vec::new(),
             table_slots: HashMap::new(),
             is_program_indexed: false,
@@ -137,7 +140,8 @@ impl LoadedLibraries {
 
     /// Returns an empty set for another thread of the same call.
     pub fn sibling(&self) -> Self {
-        Self::new(self.modules.clone(), self.permits.clone())
+        let program_lines = self.program_lines.clone();
+        Self { program_lines, ..Self::new(self.modules.clone(), self.permits.clone()) }
     }
 
     /// Whether the call has left the instance and its function table as they were created.
@@ -154,6 +158,7 @@ impl LoadedLibraries {
             modules: _,
             permits: _,
             program: _,
+            program_lines: _,
             // An index of the table, which is built on demand.
             table_slots: _,
             is_program_indexed: _,
@@ -176,6 +181,11 @@ impl LoadedLibraries {
     pub fn instances(&self) -> Vec<Instance> {
         let libraries = self.loaded.iter().filter_map(|it| Some(it.bound?.instance));
         self.program.into_iter().chain(libraries).collect()
+    }
+
+    /// The modules of the libraries.
+    pub fn modules(&self) -> impl Iterator<Item = &ReadyModule> {
+        self.loaded.iter().map(|it| &*it.module)
     }
 
     /// Returns a library's symbol references, encoded for the guest.

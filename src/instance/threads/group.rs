@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Poll, Waker};
-use std::time::Duration;
 
 use faasm_types::errno::{CallError, Errno};
 use faasm_util::budget::{ByteBudget, ByteShare};
@@ -16,10 +15,11 @@ use wasmtime::{MemoryType, SharedMemory};
 
 use super::futex::{FutexTable, FutexValue};
 use super::lock::ResourceLock;
-use super::scheduler::{ThreadClock, ThreadScheduler, ThreadedCallResult};
+use super::scheduler::{ThreadScheduler, ThreadedCallResult};
 use super::state_locks::ThreadStateLocks;
 use crate::address_space::{AddressBudget, AddressLayout, AddressPermit, AddressRequest};
 use crate::checkpoint::{SavedThread, SavedThreadGroup, ThreadIdentity, ThreadOrigin};
+use crate::cpu_clock::FiberClock;
 use crate::module::ReadyModule;
 use crate::outputs::InstanceOutputs;
 use crate::resources::CallResources;
@@ -75,17 +75,17 @@ pub struct GuestThread {
     pub(crate) group: Arc<ThreadGroup>,
     /// The address of the flag that interrupts the thread's waits while it is not zero.
     pub interrupt_flag: Option<u32>,
-    clock: Arc<ThreadClock>,
+    pub(crate) clock: Arc<FiberClock>,
 }
 
 impl GuestThread {
-    fn new(id: u32, group: Arc<ThreadGroup>, clock: Arc<ThreadClock>) -> Self {
+    fn new(id: u32, group: Arc<ThreadGroup>, clock: Arc<FiberClock>) -> Self {
         Self { id, group, interrupt_flag: None, clock }
     }
 
     pub(crate) fn save(&self) -> ThreadIdentity {
         let Self { id, interrupt_flag, clock, group: _ } = self;
-        let run_time_ns = u64::try_from(clock.run_time().as_nanos()).unwrap_or(u64::MAX);
+        let run_time_ns = clock.total_ns();
         ThreadIdentity { id: *id, interrupt_flag: *interrupt_flag, run_time_ns }
     }
 
@@ -107,16 +107,6 @@ impl GuestThread {
     /// Whether another thread of the call is waiting for a worker.
     pub fn has_ready_sibling(&self) -> bool {
         self.group.scheduler.has_ready()
-    }
-
-    /// The thread's total run time.
-    pub fn run_time(&self) -> Duration {
-        self.clock.run_time()
-    }
-
-    /// The part of the run time that has not been added to the call's total yet.
-    pub fn current_poll_time(&self) -> Duration {
-        self.clock.current_poll_time()
     }
 
     /// Takes the call's resources, or arranges for the thread to be woken when they may be free.
@@ -171,22 +161,21 @@ impl ThreadGroup {
         threads.into_iter().try_for_each(|thread| {
             let ThreadIdentity { id, run_time_ns, interrupt_flag: _ } = thread.host.identity;
             let origin = ThreadOrigin::Checkpoint(Box::new(thread));
-            self.start(main, id, ThreadClock::starting_at(run_time_ns), origin)
+            self.start(main, id, FiberClock::starting_at(run_time_ns), origin)
         })
     }
 
     /// Starts a thread and returns its id, or `None` if a limit prevents it.
     pub fn spawn(self: &Arc<Self>, parent: &InstanceState, argument: i32) -> Option<u32> {
         let id = self.scheduler.allocate_id();
-        self.start(parent, id, ThreadClock::default(), ThreadOrigin::Argument(argument))
-            .map(|()| id)
+        self.start(parent, id, FiberClock::default(), ThreadOrigin::Argument(argument)).map(|()| id)
     }
 
     fn start(
         self: &Arc<Self>,
         parent: &InstanceState,
         id: u32,
-        clock: ThreadClock,
+        clock: FiberClock,
         origin: ThreadOrigin,
     ) -> Option<()> {
         self.module.exports.thread_start.as_ref()?;
@@ -299,7 +288,7 @@ impl ThreadedInstance {
             address_space: runner.address_space.clone(),
             budget: runner.budget.clone(),
         });
-        let (start, clock) = (state.call.start, Arc::<ThreadClock>::default());
+        let (start, clock) = (state.call.start, Arc::<FiberClock>::default());
         let mut instance = WasmInstance::for_thread(module.clone(), state);
         instance.assign_thread(GuestThread::new(0, group.clone(), clock.clone()));
         let thread = async move {

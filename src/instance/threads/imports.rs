@@ -15,8 +15,9 @@ use crate::checkpoint::{deadline_after, unwind};
 use crate::host::imports;
 use crate::host::interrupts::next_interrupt;
 use crate::host::wasi::errno;
+use crate::inspection::thread::observe_wait;
 use crate::termination::ThreadExit;
-use crate::{Guest, GuestStop, InstanceState};
+use crate::{Guest, GuestStop, InstanceState, WaitKind};
 
 /// Adds the imports that any module may use. A module without a shared memory has a single thread.
 pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
@@ -112,7 +113,7 @@ async fn wait(mut caller: Guest<'_>, expected: (u64, FutexValue), ns: i64) -> Re
             waited |= polled.is_pending();
             polled
         });
-        watched.await?
+        observe_wait(&mut caller, WaitKind::Other, watched).await?
     };
     if waited {
         // The ticks that passed during the wait do not count against the thread's slice.

@@ -73,6 +73,12 @@ impl<T> RunQueue<T> {
         }
     }
 
+    pub fn wake_all(&mut self) {
+        for id in self.threads.keys().copied().collect::<Vec<_>>() {
+            self.wake(id);
+        }
+    }
+
     /// Takes the thread that has been ready longest. If there are enough lanes for all ready
     /// threads, a lane prefers the thread that it ran `last`, whose data is still in its core's
     /// cache.

@@ -6,7 +6,7 @@
 //! is ready.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
@@ -22,9 +22,10 @@ use tracing::Instrument;
 
 use super::run_queue::RunQueue;
 use crate::activity::WaitKind;
+use crate::cpu_clock::FiberClock;
 use crate::run_next::{RunNextExecutor, has_waiting_guests};
 use crate::runner::InstanceRunner;
-use crate::task::{CallControl, CallHost, monotonic_ns};
+use crate::task::{CallControl, CallHost};
 use crate::ticker::TICK;
 use crate::time_slicing::{
     GateUser, LongCallGate, LongCallPermit, SliceAction, SliceCounter, TickClock, WorkerClaim,
@@ -41,33 +42,10 @@ pub type ThreadedCallResult = wasmtime::Result<i32>;
 /// A thread's execution. It yields the call's result if the thread's exit terminates the call.
 pub type ThreadFuture = BoxFuture<'static, Option<ThreadedCallResult>>;
 
-/// Measures a thread's run time.
-#[derive(Debug, Default)]
-pub struct ThreadClock {
-    before_ns: AtomicU64,
-    polled_at: AtomicU64,
-}
-
-impl ThreadClock {
-    pub fn starting_at(run_time_ns: u64) -> Self {
-        Self { before_ns: run_time_ns.into(), ..Self::default() }
-    }
-
-    /// The time since the current poll started. Only the thread itself may call this.
-    pub fn current_poll_time(&self) -> Duration {
-        Duration::from_nanos(monotonic_ns().saturating_sub(self.polled_at.load(Ordering::Relaxed)))
-    }
-
-    /// The total run time. Only the thread itself may call this.
-    pub fn run_time(&self) -> Duration {
-        Duration::from_nanos(self.before_ns.load(Ordering::Relaxed)) + self.current_poll_time()
-    }
-}
-
 pub struct ThreadTask {
     future: ThreadFuture,
     waker: Waker,
-    clock: Arc<ThreadClock>,
+    clock: Arc<FiberClock>,
 }
 
 /// The scheduler of one call.
@@ -173,12 +151,12 @@ impl ThreadScheduler {
         self.state.lock().next_id = id;
     }
 
-    pub fn spawn(self: &Arc<Self>, id: u32, clock: Arc<ThreadClock>, future: ThreadFuture) {
+    pub fn spawn(self: &Arc<Self>, id: u32, clock: Arc<FiberClock>, future: ThreadFuture) {
         let waker = Waker::from(Arc::new(ThreadWaker { scheduler: Arc::downgrade(self), id }));
         let mut state = self.state.lock();
         if !state.stopped {
             state.queue.add(id, ThreadTask { future, waker, clock });
-            self.control.has_other_threads.store(state.queue.live() > 1, Ordering::Relaxed);
+            self.control.live_threads.store(state.queue.live() as u32, Ordering::Relaxed);
             self.maybe_start_lane(state);
         }
     }
@@ -194,12 +172,26 @@ impl ThreadScheduler {
     }
 
     /// Waits for the call's result.
-    pub async fn result(&self) -> ThreadedCallResult {
+    pub async fn result(self: &Arc<Self>) -> ThreadedCallResult {
         loop {
             if let Some(result) = self.state.lock().result.take() {
                 return result;
             }
-            self.changed.notified().await;
+            let mut changed = std::pin::pin!(self.changed.notified());
+            std::future::poll_fn(|context| {
+                self.wake_for_inspection();
+                changed.as_mut().poll(context)
+            })
+            .await;
+        }
+    }
+
+    /// Lets blocked threads inspect themselves. Each then continues to wait.
+    fn wake_for_inspection(self: &Arc<Self>) {
+        if self.control.inspection.take_wakeup() {
+            let mut state = self.state.lock();
+            state.queue.wake_all();
+            self.maybe_start_lane(state);
         }
     }
 
@@ -304,13 +296,9 @@ impl ThreadScheduler {
     /// then counts as searching.
     fn poll_thread(&self, id: u32, mut task: ThreadTask, used: &mut Duration) -> bool {
         let _timers = self.timers.enter();
-        task.clock.polled_at.store(monotonic_ns(), Ordering::Relaxed);
         let mut context = Context::from_waker(&task.waker);
-        let polled = catch_unwind(AssertUnwindSafe(|| task.future.as_mut().poll(&mut context)));
-        let elapsed = task.clock.current_poll_time();
-        let elapsed_ns = u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX);
-        task.clock.before_ns.fetch_add(elapsed_ns, Ordering::Relaxed);
-        self.control.add_run_time(elapsed_ns);
+        let poll = AssertUnwindSafe(|| task.future.as_mut().poll(&mut context));
+        let (polled, elapsed) = self.control.time_poll(&task.clock, || catch_unwind(poll));
         *used += elapsed;
         let (mut task, mut result) = match polled {
             Ok(Poll::Pending) => (Some(task), None),
@@ -326,7 +314,7 @@ impl ThreadScheduler {
             MutexGuard::unlocked(&mut state, || drop(task.take()));
         }
         let yielded = state.queue.put_back(id, task);
-        self.control.has_other_threads.store(state.queue.live() > 1, Ordering::Relaxed);
+        self.control.live_threads.store(state.queue.live() as u32, Ordering::Relaxed);
         state.queue.searching += 1;
         if state.queue.live() == 0 {
             result = result.or(Some(Ok(0)));

@@ -10,6 +10,7 @@ use faasm_util::coop::yield_now;
 use wasmtime::{Caller, Extern, Ref, Val};
 
 use crate::api;
+use crate::api::awaited::AwaitedMessages;
 use crate::api::rank::MpiRank;
 use crate::constants as c;
 use crate::engine::{MatchPattern, RankEndpoint, RankRequest, ReceiveTarget};
@@ -45,6 +46,7 @@ impl<'a> CallContext<'a> {
             }
         };
         rank.handoff.on_call_start();
+        caller.data_mut().inspection.operation.function = Some(call);
         Ok(Self {
             caller,
             rank: Some(rank),
@@ -137,6 +139,13 @@ impl<'a> CallContext<'a> {
         endpoint.receive_polling(pattern, target)
     }
 
+    /// Names the requests for which the call is about to wait, for the stack of its rank.
+    pub fn set_awaited<'r>(&mut self, requests: impl IntoIterator<Item = &'r Arc<RankRequest>>) {
+        if let Some(messages) = AwaitedMessages::of(requests) {
+            self.caller.data_mut().inspection.operation.awaited = Some(messages);
+        }
+    }
+
     /// Waits for a future: busy-polls first, then suspends the call and releases its run permit.
     pub async fn wait<F: Future + Send>(&mut self, future: F) -> F::Output
     where
@@ -172,6 +181,8 @@ impl<'a> CallContext<'a> {
         F::Output: Send,
     {
         self.set_blocked_call(Some(self.function_name));
+        // A callback has cleared this if it has called the host.
+        self.caller.data_mut().inspection.operation.function = Some(self.function_name);
         let has_threads = self.thread().is_some();
         if has_threads {
             self.restore_rank();

@@ -179,6 +179,7 @@ impl MpiImport {
         arguments: &[i32],
     ) -> ImportFuture<'a> {
         if fast_path.is_some_and(|fast_path| fast_path(&mut caller, arguments)) {
+            caller.data_mut().inspection.operation.function = Some(self.function.name);
             return Box::new(Succeeded);
         }
         let args =

@@ -24,6 +24,7 @@
 //! ```
 
 mod attributes;
+mod awaited;
 pub mod coll;
 pub mod comm;
 pub mod context;

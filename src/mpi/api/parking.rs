@@ -105,6 +105,7 @@ impl CallContext<'_> {
     where
         F::Output: Send,
     {
+        self.set_awaited(started);
         let (mut future, call) = (pin!(future), self.gated.clone());
         let done_or_stopping = poll_fn(|task| match (future.as_mut().poll(task), &call) {
             (Poll::Pending, Some(call)) => call.poll_stoppable(task).map(|()| None),

@@ -303,7 +303,8 @@ impl RankEndpoint {
         if receiver.is_some() && !is_synchronous && self.try_send_short(to, short()) {
             return RankRequest::completed(RequestStatus::EMPTY);
         }
-        let (route, request) = (RankRoute { from: self.rank, to }, RankRequest::pending());
+        let (route, request) =
+            (RankRoute { from: self.rank, to }, RankRequest::pending_send(to, envelope.tag));
         let send = SendOperation { route, envelope, is_synchronous, request: &request };
         match receiver {
             Some(receiver) => self.world.send_local(&receiver, send, payload),
@@ -314,7 +315,7 @@ impl RankEndpoint {
 
     /// Starts a receive: matches the oldest unexpected message, or else posts the receive.
     pub fn receive(&self, pattern: MatchPattern, target: ReceiveTarget) -> Arc<RankRequest> {
-        let request = RankRequest::pending();
+        let request = RankRequest::pending_receive(&pattern);
         let mut inbox = self.local.mailbox.lock();
         if let Some(class) = self.world.context_error(pattern.context) {
             request.fail(class);

@@ -225,6 +225,11 @@ impl RankWorld {
             failures.acknowledged.retain(|(holder, _), _| *holder != rank);
             self.has_failures.store(true, Ordering::Release);
         }
+        // This comes first, so that an aborted rank does not wake to a failed request, and loses
+        // neither its place nor its peer.
+        if !finalized {
+            self.abort_unless_tolerated(reason);
+        }
         let class = c::MPIX_ERR_PROC_FAILED;
         self.collectives.on_rank_exit(rank, class);
         self.windows.on_rank_exit(rank);
@@ -266,9 +271,6 @@ impl RankWorld {
         }
         if self.is_spawned(rank) {
             self.retire(rank);
-        }
-        if !finalized {
-            self.abort_unless_tolerated(reason);
         }
     }
 

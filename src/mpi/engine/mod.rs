@@ -113,7 +113,7 @@ pub use inbox::{MAX_LOCAL_EAGER_BYTES, MAX_QUEUED};
 pub(crate) use incoming::malformed;
 pub use local_send::MAX_LOCAL_EAGER;
 pub use message_ring::{CachePadded, MAX_SHORT_MESSAGE};
-pub use request::{RankRequest, RequestStatus};
+pub use request::{RankRequest, RequestPeer, RequestStatus};
 pub(crate) use saved::SavedEndpoint;
 pub(crate) use window_table::RegisteredWindow;
 pub use world::{RankTraffic, RankWorld};

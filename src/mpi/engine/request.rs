@@ -8,7 +8,7 @@ use std::task::{Poll, Waker};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::Envelope;
+use super::{Envelope, MatchPattern};
 use crate::constants as c;
 use crate::handoff;
 use crate::image::persist;
@@ -76,6 +76,17 @@ pub struct RankRequest {
     /// Set on a receive whose source has finalized, and which can therefore only be cancelled.
     is_source_finalized: AtomicBool,
     state: Mutex<RequestState>,
+    /// Set for a send or a receive.
+    pub peer: Option<RequestPeer>,
+}
+
+/// The other side of a send or a receive, which the stack of a blocked rank shows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RequestPeer {
+    pub is_send: bool,
+    /// Its rank in the world. `None` matches any, as for the tag.
+    pub rank: Option<u32>,
+    pub tag: Option<i32>,
 }
 
 #[derive(Debug, Default)]
@@ -96,6 +107,16 @@ const MAX_EXTRA_WAKERS: usize = 64;
 impl RankRequest {
     pub fn pending() -> Arc<Self> {
         Arc::default()
+    }
+
+    pub fn pending_send(to: u32, tag: i32) -> Arc<Self> {
+        let peer = RequestPeer { is_send: true, rank: Some(to), tag: Some(tag) };
+        Arc::new(Self { peer: Some(peer), ..Self::default() })
+    }
+
+    pub fn pending_receive(pattern: &MatchPattern) -> Arc<Self> {
+        let peer = RequestPeer { is_send: false, rank: pattern.world_source, tag: pattern.tag };
+        Arc::new(Self { peer: Some(peer), ..Self::default() })
     }
 
     pub fn completed(status: RequestStatus) -> Arc<Self> {
@@ -260,6 +281,6 @@ persist! {
 }
 persist! {
     struct RankRequest { done, state }
-    rebuilt { has_pending_failure, is_source_finalized }
+    rebuilt { has_pending_failure, is_source_finalized, peer }
     if |it| it.is_done() == it.state.lock().status.is_some()
 }

@@ -4,9 +4,10 @@
 //! fails with its name.
 
 use faasm_types::errno::{CallError, Errno};
-use wasmtime::{Linker, Result, WasmBacktrace};
+use wasmtime::{AsContextMut, Linker, Result};
 
 use crate::host::{calls, guest, heap, imports};
+use crate::inspection::capture::CapturedStack;
 use crate::termination::abort_call;
 use crate::{ChainTarget, Guest, InstanceState};
 
@@ -113,12 +114,17 @@ async fn await_output(caller: &mut Guest<'_>, call: u32, output: u32, len: u32) 
 
 /// Writes `depth` frames of the guest's stack to the log, or all frames if `depth` is not positive.
 fn backtrace(mut caller: Guest<'_>, depth: i32) -> Result<()> {
-    let trace = WasmBacktrace::force_capture(&caller);
+    let stack = CapturedStack::capture(caller.as_context_mut());
     let max_frames = usize::try_from(depth).ok().filter(|depth| *depth > 0).unwrap_or(usize::MAX);
     let mut text = String::new();
-    for (n, frame) in trace.frames().iter().take(max_frames).enumerate() {
-        let name = frame.func_name().unwrap_or("?");
-        text.push_str(&format!("#{n} {name} (function {})\n", frame.func_index()));
+    for (n, frame) in stack.compiled.iter().take(max_frames).enumerate() {
+        for source in stack.source_frames(frame) {
+            let location = source.location().map(|it| format!(" at {it}")).unwrap_or_default();
+            text.push_str(&format!(
+                "#{n} {} (function {}){location}\n",
+                source.function, frame.function
+            ));
+        }
     }
     caller.data_mut().write_log(text.as_bytes()).map_err(wasmtime::Error::new)
 }

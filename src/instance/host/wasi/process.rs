@@ -1,7 +1,6 @@
 //! WASI arguments, clocks, randomness and exit.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use faasm_util::coop::yield_now;
 use rand::RngCore;
@@ -61,8 +60,8 @@ pub fn clock(state: &InstanceState, id: u32) -> Option<u64> {
         2 => cpu_time_ns(state),
         3 => match &state.thread {
             None => cpu_time_ns(state),
-            Some(main) if main.id == 0 => with_earlier_activations(state, main.run_time()),
-            Some(thread) => nanoseconds(thread.run_time()),
+            Some(main) if main.id == 0 => with_earlier_activations(state, main.clock.total_ns()),
+            Some(thread) => thread.clock.total_ns(),
         },
         _ => return None,
     };
@@ -71,16 +70,12 @@ pub fn clock(state: &InstanceState, id: u32) -> Option<u64> {
 
 /// The CPU time of the process.
 pub fn cpu_time_ns(state: &InstanceState) -> u64 {
-    let current = state.thread.as_ref().map_or(Duration::ZERO, |it| it.current_poll_time());
-    with_earlier_activations(state, state.control.run_time() + current)
+    let clock = state.thread.as_ref().map_or(&state.control.clock, |thread| &thread.clock);
+    with_earlier_activations(state, state.control.cpu_time_ns() + clock.current_poll_ns())
 }
 
-fn with_earlier_activations(state: &InstanceState, cpu_time: Duration) -> u64 {
-    nanoseconds(cpu_time).saturating_add(state.control.earlier_cpu_time_ns.load(Ordering::Relaxed))
-}
-
-fn nanoseconds(time: Duration) -> u64 {
-    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
+fn with_earlier_activations(state: &InstanceState, cpu_time_ns: u64) -> u64 {
+    cpu_time_ns.saturating_add(state.control.earlier_cpu_time_ns.load(Ordering::Relaxed))
 }
 
 fn resolution(state: &InstanceState) -> u64 {

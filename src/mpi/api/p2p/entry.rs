@@ -129,6 +129,16 @@ impl RequestProgress {
         }
     }
 
+    /// The engine requests: one, or the send and the receive of a pair.
+    pub fn requests(&self) -> impl Iterator<Item = &Arc<RankRequest>> {
+        let requests = match self {
+            Self::Inactive => [None, None],
+            Self::Single(request) => [Some(request), None],
+            Self::Pair(send, receive) => [Some(send), Some(receive)],
+        };
+        requests.into_iter().flatten()
+    }
+
     /// Whether a wait would return now: the request is complete, in doubt or inactive.
     pub fn is_done(&self) -> bool {
         match self {

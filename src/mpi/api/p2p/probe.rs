@@ -53,6 +53,7 @@ fn try_probe(cx: &mut CallContext<'_>, pattern: &MatchPattern) -> Result<Option<
 
 async fn wait_for_message(cx: &mut CallContext<'_>, pattern: &MatchPattern) -> Result<ProbeResult> {
     let endpoint = cx.rank().endpoint.clone();
+    cx.set_awaited([&RankRequest::pending_receive(pattern)]);
     let found = cx.wait_or_stop(&[], endpoint.wait_probe(pattern)).await?;
     found.or_else(|class| error(class, describe_error(class)))
 }

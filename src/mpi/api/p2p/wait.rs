@@ -24,6 +24,7 @@ pub async fn one(cx: &mut CallContext<'_>, args: MPI_Wait) -> Result<()> {
         return write_status(cx.memory(), args.status, &RequestStatus::EMPTY, true);
     }
     if !request.progress.is_done() {
+        cx.set_awaited(request.progress.requests());
         cx.wait_or_stop(&[], request.progress.done()).await?;
     }
     complete_one(cx, request.reference, args.status).await
@@ -37,6 +38,7 @@ pub async fn any(cx: &mut CallContext<'_>, args: MPI_Waitany) -> Result<()> {
         return write_status(cx.memory(), args.status, &RequestStatus::EMPTY, true);
     }
     let (index, request) = loop {
+        set_awaited(cx, &items);
         cx.wait_or_stop(&[], any_done(&items)).await?;
         // Another thread may have acknowledged the failure that ended the wait.
         if let Some(done) = first_done(&items) {
@@ -51,6 +53,7 @@ pub async fn some(cx: &mut CallContext<'_>, args: MPI_Waitsome) -> Result<()> {
     let Some((items, outputs)) = read_some_args(cx, args)? else { return Ok(()) };
     // As in `any`, the condition that ended a wait may no longer hold.
     while first_done(&items).is_none() {
+        set_awaited(cx, &items);
         cx.wait_or_stop(&[], any_done(&items)).await?;
     }
     complete_some(cx, &items, outputs).await
@@ -59,6 +62,7 @@ pub async fn some(cx: &mut CallContext<'_>, args: MPI_Waitsome) -> Result<()> {
 pub async fn all(cx: &mut CallContext<'_>, args: MPI_Waitall) -> Result<()> {
     let items = read_requests(cx, args.count.into(), args.array_of_requests)?;
     if !items.iter().all(|request| request.progress.is_done()) {
+        set_awaited(cx, &items);
         cx.wait_or_stop(&[], all_done(&items)).await?;
     }
     complete_all(cx, &items, args.array_of_statuses).await
@@ -78,6 +82,10 @@ pub fn read_some_args(
     }
     check_non_null(indices, "array_of_indices")?;
     Ok(Some((items, CompletionOutputs { count, indices, statuses })))
+}
+
+fn set_awaited(cx: &mut CallContext<'_>, items: &[ResolvedRequest]) {
+    cx.set_awaited(items.iter().flat_map(|request| request.progress.requests()));
 }
 
 pub fn all_inactive(items: &[ResolvedRequest]) -> bool {

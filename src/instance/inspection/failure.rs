@@ -1,0 +1,36 @@
+//! Records the stack with which a thread has failed.
+
+use faasm_types::errno::Errno;
+use faasm_wire::inspection::FAILED;
+use wasmtime::{AsContextMut, Error, StoreContextMut, WasmBacktrace};
+
+use super::call::ThreadStack;
+use super::capture::{CapturedStack, with_python};
+use super::report;
+use crate::state::InstanceState;
+use crate::termination::{GuestStop, ThreadExit, TrapLocation};
+
+/// Returns the error with its location. The stack goes to the log unless the guest has merely
+/// exited or reached a limit.
+pub fn record_stack(mut store: StoreContextMut<'_, InstanceState>, error: Error) -> Error {
+    let Some(trace) = error.downcast_ref::<WasmBacktrace>() else { return error };
+    let (detail, is_logged) = match error.downcast_ref::<GuestStop>() {
+        // This is how a rank aborts its job.
+        Some(GuestStop::Exit(code @ 1..)) if store.data().is_rank => {
+            (format!("exited with code {code}"), false)
+        }
+        Some(GuestStop::Exit(_)) => return error,
+        Some(GuestStop::Fail(cause)) => (String::new(), cause.code == Errno::Failed),
+        None if error.is::<ThreadExit>() => return error,
+        None => (String::new(), true),
+    };
+    let stack = CapturedStack::with_frames(store.as_context_mut(), trace.frames());
+    let compiled = stack.compiled_frames();
+    let thread = store.data().thread_id();
+    let text = is_logged.then(|| report::failure(thread, &compiled, &stack.python));
+    let location = TrapLocation(report::summary(&compiled));
+    let frames = with_python(compiled, &stack.python);
+    let stack = ThreadStack { thread, activity: FAILED.to_owned(), detail, frames };
+    store.data().control.inspection.record_failure(stack, text);
+    error.context(location)
+}

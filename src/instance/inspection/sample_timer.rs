@@ -1,0 +1,263 @@
+//! Interrupts a worker after some CPU time, and records where it was.
+//!
+//! The engine can walk a stack only at a host call or a safepoint, which a short function without a
+//! loop never reaches. As in gperftools, each thread therefore has a POSIX timer on its CPU clock,
+//! and the handler of its `SIGPROF` follows the frame pointers. The timer fires once, so a worker
+//! that no longer runs a profiled call receives no further signals.
+
+use std::cell::RefCell;
+use std::ffi::{c_int, c_void};
+use std::io;
+use std::sync::LazyLock;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::time::Duration;
+
+use wasmtime::CallHook;
+
+use crate::address_space::AddressLayout;
+use crate::cpu_clock::worker_cpu_ns;
+
+/// The outer frames of a deeper stack are taken from the next safepoint.
+const MAX_ADDRESSES: usize = 128;
+
+/// What a thread shares with its signal handler.
+struct SignalRecord {
+    /// While guest code runs, an address on its fiber's stack that is above its frames; otherwise 0.
+    stack_top: AtomicUsize,
+    /// The number of valid addresses.
+    count: AtomicUsize,
+    addresses: [AtomicUsize; MAX_ADDRESSES],
+}
+
+thread_local! {
+    /// It has no destructor and needs no lazy initialization, so the handler may use it.
+    static RECORD: SignalRecord = const {
+        SignalRecord {
+            stack_top: AtomicUsize::new(0),
+            count: AtomicUsize::new(0),
+            addresses: [const { AtomicUsize::new(0) }; MAX_ADDRESSES],
+        }
+    };
+    static TIMER: RefCell<Option<WorkerTimer>> = const { RefCell::new(None) };
+}
+
+pub struct Interruption {
+    /// The interrupted instruction, and then an address within the call instruction of each caller.
+    pub addresses: Vec<usize>,
+    /// The CPU time that the worker has used since the timer was started.
+    pub cpu_ns: u64,
+}
+
+/// Tells the handler when it may read the stack of one store's guest: from the return of a host call
+/// to the next transition, or to the end of the poll. The thread cannot leave the fiber in between.
+#[derive(Default)]
+pub struct StackWalkWindow {
+    /// The number of nested entries into the guest. Each has a fiber, and only the first is walked.
+    depth: u32,
+    /// An address on that fiber, at which the guest was entered.
+    top: usize,
+    is_open: bool,
+}
+
+impl StackWalkWindow {
+    /// Must be called on the guest's fiber, for every transition between the host and the guest.
+    #[inline]
+    pub fn on_transition(&mut self, transition: CallHook, is_inspected: bool) {
+        if std::mem::take(&mut self.is_open) {
+            forbid_walk();
+        }
+        match transition {
+            CallHook::CallingWasm => {
+                if self.depth == 0 {
+                    let marker = 0u8;
+                    self.top = std::ptr::from_ref(std::hint::black_box(&marker)).addr();
+                }
+                self.depth += 1;
+            }
+            CallHook::ReturningFromWasm => self.depth -= 1,
+            CallHook::ReturningFromHost if is_inspected && self.depth == 1 => {
+                self.is_open = true;
+                RECORD.with(|record| record.stack_top.store(self.top, Release));
+            }
+            CallHook::ReturningFromHost | CallHook::CallingHost => {}
+        }
+    }
+}
+
+/// Must be called at the end of each poll of a guest.
+pub fn forbid_walk() {
+    RECORD.with(|record| record.stack_top.store(0, Release));
+}
+
+/// Checks that this process can take samples.
+pub fn check_available() -> io::Result<()> {
+    WorkerTimer::create().map(drop)
+}
+
+/// Starts this thread's timer, unless it is running or its interruption has not been taken.
+pub fn arm(interval: Duration) {
+    TIMER.with_borrow_mut(|timer| {
+        if timer.is_none() {
+            // `check_available` has reported a lasting failure, and the next poll tries again.
+            *timer = WorkerTimer::create().ok();
+        }
+        if let Some(timer) = timer.as_mut().filter(|timer| timer.armed_at_ns.is_none()) {
+            timer.start(interval);
+        }
+    });
+}
+
+/// Returns this thread's last interruption, once.
+pub fn take() -> Option<Interruption> {
+    let addresses: Vec<usize> = RECORD.with(|record| {
+        let count = record.count.load(Acquire);
+        record.addresses[..count].iter().map(|address| address.load(Relaxed)).collect()
+    });
+    if addresses.is_empty() {
+        return None;
+    }
+    RECORD.with(|record| record.count.store(0, Relaxed));
+    let armed_at_ns = TIMER.with_borrow_mut(|timer| timer.as_mut()?.armed_at_ns.take())?;
+    Some(Interruption { addresses, cpu_ns: worker_cpu_ns().saturating_sub(armed_at_ns) })
+}
+
+struct WorkerTimer {
+    id: libc::timer_t,
+    /// The thread's CPU time when the timer was started.
+    armed_at_ns: Option<u64>,
+}
+
+impl WorkerTimer {
+    fn create() -> io::Result<Self> {
+        static HANDLER: LazyLock<Result<(), io::ErrorKind>> = LazyLock::new(install_handler);
+        (*HANDLER)?;
+        // SAFETY: all zeros are a valid `sigevent`, which is a struct of integers and a pointer.
+        let mut event: libc::sigevent = unsafe { std::mem::zeroed() };
+        event.sigev_notify = libc::SIGEV_THREAD_ID;
+        event.sigev_signo = libc::SIGPROF;
+        event.sigev_notify_thread_id = rustix::thread::gettid().as_raw_nonzero().get();
+        let mut id = std::ptr::null_mut();
+        // SAFETY: both pointers are valid for the call, and the signal has a handler. Test:
+        // `the_timer_fires_once_in_the_code_that_runs`.
+        if unsafe { libc::timer_create(libc::CLOCK_THREAD_CPUTIME_ID, &mut event, &mut id) } != 0 {
+            return Err(io::Error::last_os_error());
+        }
+        Ok(Self { id, armed_at_ns: None })
+    }
+
+    fn start(&mut self, interval: Duration) {
+        let never = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+        let after = libc::timespec {
+            tv_sec: interval.as_secs().cast_signed(),
+            tv_nsec: interval.subsec_nanos().into(),
+        };
+        let once = libc::itimerspec { it_interval: never, it_value: after };
+        let now = worker_cpu_ns();
+        // SAFETY: the timer exists until `self` is dropped, and the setting is valid for the call.
+        let status = unsafe { libc::timer_settime(self.id, 0, &once, std::ptr::null_mut()) };
+        self.armed_at_ns = (status == 0).then_some(now);
+    }
+}
+
+impl Drop for WorkerTimer {
+    fn drop(&mut self) {
+        // SAFETY: the timer exists, and nothing uses its id afterwards.
+        unsafe { libc::timer_delete(self.id) };
+    }
+}
+
+fn install_handler() -> Result<(), io::ErrorKind> {
+    // The handler must not be the one to initialize this.
+    AddressLayout::current();
+    // SAFETY: all zeros are a valid `sigaction`, with an empty mask.
+    let mut action: libc::sigaction = unsafe { std::mem::zeroed() };
+    action.sa_sigaction = on_signal as *const () as usize;
+    // A fiber may have no stack left, so the handler uses the alternate stack that wasmtime installs.
+    action.sa_flags = libc::SA_SIGINFO | libc::SA_RESTART | libc::SA_ONSTACK;
+    // SAFETY: the handler has the signature that `SA_SIGINFO` requires, and is async-signal-safe:
+    // it only reads the stack and stores to atomics. Test: `the_timer_fires_once_in_the_code_that_runs`.
+    match unsafe { libc::sigaction(libc::SIGPROF, &action, std::ptr::null_mut()) } {
+        0 => Ok(()),
+        _ => Err(io::Error::last_os_error().kind()),
+    }
+}
+
+extern "C" fn on_signal(_: c_int, _: *mut libc::siginfo_t, context: *mut c_void) {
+    // SAFETY: with `SA_SIGINFO`, the third argument points to the interrupted thread's `ucontext_t`.
+    let registers = unsafe { &(*context.cast::<libc::ucontext_t>()).uc_mcontext };
+    #[cfg(target_arch = "x86_64")]
+    let [instruction, stack, frame] = [libc::REG_RIP, libc::REG_RSP, libc::REG_RBP]
+        .map(|it| registers.gregs[it as usize] as usize);
+    #[cfg(target_arch = "aarch64")]
+    let [instruction, stack, frame] =
+        [registers.pc, registers.sp, registers.regs[29]].map(|it| it as usize);
+    // This address is in no module, so the sample is charged to the next safepoint.
+    #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+    let [instruction, stack, frame] = [std::ptr::from_ref(registers).addr(), 0, 0];
+    RECORD.with(|record| record.fill(instruction, stack, frame));
+}
+
+impl SignalRecord {
+    /// A frame starts with its caller's frame pointer and the return address. In a prologue or in
+    /// the engine's own code, `frame` may be anything.
+    fn fill(&self, instruction: usize, stack: usize, mut frame: usize) {
+        let top = self.stack_top.load(Acquire);
+        // The handler of a trap runs on another stack, and may be interrupted too.
+        let mut lowest = if top.wrapping_sub(stack) <= AddressLayout::current().stack as usize {
+            stack
+        } else {
+            top
+        };
+        self.addresses[0].store(instruction, Relaxed);
+        let mut count = 1;
+        while count < MAX_ADDRESSES
+            && (lowest..top.saturating_sub(size_of::<[usize; 2]>())).contains(&frame)
+            && frame.is_multiple_of(align_of::<usize>())
+        {
+            // SAFETY: the stack pointer is on the fiber whose `StackWalkWindow` is open, so everything
+            // from there to `top` is mapped, and the frame is aligned and in that range. Test:
+            // `the_timer_fires_once_in_the_code_that_runs`.
+            let [caller, return_address] =
+                unsafe { std::ptr::with_exposed_provenance::<[usize; 2]>(frame).read_volatile() };
+            self.addresses[count].store(return_address.wrapping_sub(1), Relaxed);
+            count += 1;
+            lowest = frame + size_of::<[usize; 2]>();
+            frame = caller;
+        }
+        self.count.store(count, Release);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wasmtime::{Engine, Instance, Module, Store};
+
+    use super::*;
+
+    #[test]
+    fn the_timer_fires_once_in_the_code_that_runs() {
+        let text = r#"(module (func (export "count") (param i32) (call $count (local.get 0))) (func $count (param i32)
+            (loop (br_if 0 (local.tee 0 (i32.sub (local.get 0) (i32.const 1)))))))"#;
+        let mut store = Store::new(&Engine::default(), ());
+        let module = Module::new(store.engine(), wat::parse_str(text).unwrap()).unwrap();
+        let instance = Instance::new(&mut store, &module, &[]).unwrap();
+        let count = instance.get_typed_func::<u32, ()>(&mut store, "count").unwrap();
+        check_available().unwrap();
+        arm(Duration::from_millis(5));
+        let mut window = StackWalkWindow::default();
+        window.on_transition(CallHook::CallingWasm, true);
+        window.on_transition(CallHook::ReturningFromHost, true);
+        count.call(&mut store, 400_000_000).unwrap();
+        window.on_transition(CallHook::ReturningFromWasm, true);
+        let interruption = take().expect("the timer should have fired");
+        let function_at = |address: usize| {
+            let offset = address - module.text().as_ptr().addr();
+            module.functions().position(|it| (it.offset..it.offset + it.len).contains(&offset))
+        };
+        assert_eq!([0, 1].map(|at| function_at(interruption.addresses[at])), [Some(1), Some(0)]);
+        assert!(interruption.cpu_ns >= 5_000_000);
+        count.call(&mut store, 100_000_000).unwrap();
+        assert!(take().is_none());
+    }
+}
