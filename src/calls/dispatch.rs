@@ -258,6 +258,7 @@ impl Calls {
             attempt = live.attempt.0,
         );
         span.in_scope(|| tracing::debug!("starting call"));
+        self.profiles.attach(&live);
         let (calls, finished) = (self.clone(), live.clone());
         let mut task = CallTask {
             call,

@@ -42,6 +42,7 @@ impl Calls {
         if let Some(endpoint) = live.endpoint.get() {
             endpoint.finish(&mut task);
         }
+        self.final_stacks.retain(live);
         let times = CallTimes { accepted_us: live.accepted_us, ..task.times };
         let own_work = live.spec.role.job().is_none().then(|| {
             let busy_us = times.ended_us.saturating_sub(times.started_us);

@@ -17,6 +17,7 @@
 //! | [`endpoint`], `endpoint_routing` | The request and response bodies of a call that serves HTTP |
 //! | [`accounts`], `user_account`, [`budget`] | Per-user and per-function limits on calls and bytes |
 //! | [`payloads`], `output_store`, [`recent_outcomes`], `spans` | Data retained for later readers |
+//! | `inspection` | Stacks and profiles |
 //! | `child_outputs`, [`pinned_outputs`] | Outputs retained for running parents |
 //! | `unfetched_outputs` | Outputs retained for the coordinator of a root call |
 //! | [`metrics`], [`function_metrics`] | Metrics of the node, and by function |
@@ -40,6 +41,7 @@ mod finish;
 pub mod function_metrics;
 mod guest_host;
 mod guest_messages;
+mod inspection;
 pub mod live;
 mod locks;
 pub mod messages;
@@ -75,6 +77,7 @@ use tokio::sync::Semaphore;
 
 use accounts::CallAccounts;
 pub use admission::ReceivedStart;
+use inspection::{ActiveProfiles, FinalStacks};
 use live::LiveCall;
 pub use locks::CallLockListener;
 use payloads::PayloadStore;
@@ -105,6 +108,8 @@ pub struct Calls {
     pub payloads: Arc<PayloadStore>,
     /// The outcomes of recent chained calls.
     pub recent_outcomes: Mutex<RecentOutcomes>,
+    final_stacks: FinalStacks,
+    profiles: ActiveProfiles,
     tree: Mutex<CallTree>,
     /// Reports to other nodes that were deferred because this node had no session.
     deferred_reports: Mutex<Vec<(NodeId, CallDone)>>,
@@ -125,6 +130,8 @@ impl Calls {
             accounts: CallAccounts::new(node.clone()),
             payloads: PayloadStore::new(node.clone()),
             recent_outcomes: Mutex::default(),
+            final_stacks: FinalStacks::default(),
+            profiles: ActiveProfiles::default(),
             tree: Mutex::new(CallTree::new(node.me)),
             deferred_reports: Mutex::default(),
             release_round: Arc::new(Semaphore::new(1)),

@@ -49,6 +49,7 @@ impl SessionWatch {
     pub fn tick(&mut self, ticks: u64) {
         let calls = &self.calls;
         calls.handle(TreeEvent::ConfirmDue);
+        calls.profiles.expire(faasm_util::clock::now());
         if ticks.is_multiple_of(BUSY_DEADLINE_CHECK_TICKS)
             || calls.read(|tree| tree.hosted().len()) <= BUSY_CALL_COUNT
         {

@@ -12,7 +12,7 @@ use http::Uri;
 
 use crate::admission::access::{RouteAccess, UserDirectory};
 use crate::admission::guard::guard;
-use crate::calls::{invoke, schedules};
+use crate::calls::{inspection, invoke, schedules};
 use crate::cluster::{
     backup, certs, damage, gc, join, links, monitor, nodes, removal, replicas, restore_notice,
     upgrade,
@@ -49,6 +49,8 @@ fn tenant_routes() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("GET", "/v1/functions/{user}/{name}/versions", User, versions::list),
         row("POST", "/v1/functions/{user}/{name}/rollback", User, versions::rollback),
         row("GET", "/v1/functions/{user}/{name}/module", User, versions::download),
+        row("GET", "/v1/functions/{user}/{name}/stack", User, inspection::function_stack),
+        row("GET", "/v1/functions/{user}/{name}/profile", User, inspection::function_profile),
         row("GET", "/v1/functions", User, functions::list),
         row("GET", "/v1/function-activity", User, monitor::activity),
         row("GET", "/v1/actors", User, actors::list),
@@ -71,6 +73,8 @@ fn tenant_routes() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("GET", "/v1/calls/{id}/input", User, calls::input),
         row("GET", "/v1/calls/{id}/output", User, calls::output),
         row("GET", "/v1/calls/{id}/logs", User, calls::logs),
+        row("GET", "/v1/calls/{id}/stack", User, inspection::call_stack),
+        row("GET", "/v1/calls/{id}/profile", User, inspection::call_profile),
         row("PUT", "/v1/calls/{id}/stdin", User, calls::stdin),
         row("GET", "/v1/calls/{id}/files", User, files::jobs::list),
         row("DELETE", "/v1/calls/{id}/files", User, files::jobs::delete_all),

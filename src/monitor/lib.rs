@@ -9,10 +9,12 @@
 //! | `select` | filters spans and merges the results of nodes |
 //! | [`activity`], `responses` | counts calls and HTTP responses by function |
 //! | `usage` | samples a node's resource usage |
+//! | `inspection` | gathers stacks and profiles |
 //! | `local` | serves queries on this node |
 //! | [`otlp`] | exports spans to an OpenTelemetry collector |
 
 mod activity;
+mod inspection;
 mod local;
 mod log;
 pub mod metrics;
@@ -38,11 +40,12 @@ use faasm_wire::monitor::{
     ActivityQuery, MonitorRequest, NodeActivity, NodeResources, NodeUsage, SpanQuery, SpanSet,
     SpanSubject,
 };
-use faasm_wire::protocol::PROTOCOL_0_4;
+use faasm_wire::protocol::{PROTOCOL_0_4, PROTOCOL_0_5};
 use futures_util::future::join_all;
 use tokio::task::AbortHandle;
 
 use self::activity::CallHistogram;
+pub use self::inspection::CallInspector;
 use self::local::LocalMonitor;
 pub use self::log::SpanLog;
 pub use self::responses::ResponseCounts;
@@ -65,6 +68,7 @@ pub struct MonitorSetup {
     pub finished: Arc<SpanLog>,
     /// The spans of queued and running calls.
     pub active: Arc<dyn ActiveSpanSource>,
+    pub inspector: Arc<dyn CallInspector>,
 }
 
 /// The merged result of a span query.
@@ -99,11 +103,16 @@ pub struct Monitor {
 impl Monitor {
     /// Starts sampling on the control runtime, and registers the service for peers.
     pub fn start(setup: MonitorSetup) -> anyhow::Result<Self> {
-        let MonitorSetup { me, dir, disk, net, scheduler, finished, active } = setup;
+        let MonitorSetup { me, dir, disk, net, scheduler, finished, active, inspector } = setup;
         let sampler = UsageSampler::new(dir, disk, scheduler, finished.clone())?;
         let runtime = net.runtime();
-        let local =
-            LocalMonitor::new(me, finished.clone(), active, sampler.watch(), runtime.clone());
+        let local = LocalMonitor::new(
+            me,
+            finished.clone(),
+            (active, inspector),
+            sampler.watch(),
+            runtime.clone(),
+        );
         net.register(ServiceId::Monitor, Arc::new(local.clone()));
         let sampler = runtime.spawn(sampler.run(runtime.clone())).abort_handle();
         Ok(Self { me, net, local, finished, sampler, responses: Arc::default() })
@@ -184,12 +193,23 @@ impl Monitor {
     }
 
     async fn query_peers(&self, request: &MonitorRequest) -> Vec<(NodeId, Option<Bytes>)> {
-        let deadline = Instant::now() + PEER_TIMEOUT;
+        self.query_peers_within(request, PEER_TIMEOUT).await
+    }
+
+    async fn query_peers_within(
+        &self,
+        request: &MonitorRequest,
+        timeout: Duration,
+    ) -> Vec<(NodeId, Option<Bytes>)> {
+        let deadline = Instant::now() + timeout;
+        let required_version = match request {
+            MonitorRequest::Spans(_) | MonitorRequest::Usage => None,
+            MonitorRequest::Activity(_) | MonitorRequest::Resources => Some(PROTOCOL_0_4),
+            MonitorRequest::Stacks(_) | MonitorRequest::Profile(_) => Some(PROTOCOL_0_5),
+        };
         let peers: Vec<NodeId> = self.net.peers().borrow().keys().copied().collect();
         let query_peer = |node: NodeId| async move {
-            if matches!(request, MonitorRequest::Activity(_) | MonitorRequest::Resources)
-                && self.net.protocol_version(node) < Some(PROTOCOL_0_4)
-            {
+            if self.net.protocol_version(node) < required_version {
                 return (node, None);
             }
             let reply = self.net.request(node, ServiceId::Monitor, request, Bytes::new(), deadline);

@@ -6,16 +6,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use faasm_net::{Inbound, Peer, Replier};
 use faasm_types::id::NodeId;
+use faasm_wire::inspection::{InspectionSubject, NodeProfile, NodeStacks, ProfileRequest};
 use faasm_wire::monitor::{MonitorRequest, NodeResources, NodeUsage, SpanQuery, SpanSet};
 use faasm_wire::{MalformedMessage, decode};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 
+use super::inspection::CallInspector;
 use super::log::SpanLog;
 use super::select;
 use super::span::ActiveSpanSource;
 use super::usage::NodeSample;
 
+/// The requests for stacks or profiles that are served at once. Each may hold a response of 1 MiB.
+const MAX_INSPECTIONS: usize = 64;
 const MAX_QUEUED_SEARCHES: usize = 256;
 /// After this time in the queue, the requester is about to time out.
 const QUEUE_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -26,6 +30,8 @@ pub struct LocalMonitor {
     me: NodeId,
     finished: Arc<SpanLog>,
     active: Arc<dyn ActiveSpanSource>,
+    inspector: Arc<dyn CallInspector>,
+    inspections: Arc<Semaphore>,
     latest: watch::Receiver<NodeSample>,
     queue: Arc<Semaphore>,
     /// Allows one search at a time, so that monitoring uses at most one core.
@@ -37,13 +43,14 @@ impl LocalMonitor {
     pub fn new(
         me: NodeId,
         finished: Arc<SpanLog>,
-        active: Arc<dyn ActiveSpanSource>,
+        (active, inspector): (Arc<dyn ActiveSpanSource>, Arc<dyn CallInspector>),
         latest: watch::Receiver<NodeSample>,
         runtime: Handle,
     ) -> Self {
         let queue = Arc::new(Semaphore::new(MAX_QUEUED_SEARCHES));
         let search_permit = Arc::new(Semaphore::new(1));
-        Self { me, finished, active, latest, queue, search_permit, runtime }
+        let inspections = Arc::new(Semaphore::new(MAX_INSPECTIONS));
+        Self { me, finished, active, inspector, inspections, latest, queue, search_permit, runtime }
     }
 
     pub fn usage(&self) -> NodeUsage {
@@ -73,6 +80,18 @@ impl LocalMonitor {
         });
         search.await.ok()
     }
+
+    /// Returns `None` if the node is overloaded with such requests.
+    pub async fn stacks(&self, subject: InspectionSubject) -> Option<NodeStacks> {
+        let _permit = self.inspections.try_acquire().ok()?;
+        Some(self.inspector.clone().stacks(subject).await)
+    }
+
+    /// Likewise.
+    pub async fn profile(&self, request: ProfileRequest) -> Option<NodeProfile> {
+        let _permit = self.inspections.try_acquire().ok()?;
+        Some(self.inspector.clone().profile(request, self.runtime.clone()).await)
+    }
 }
 
 impl Inbound for LocalMonitor {
@@ -88,6 +107,24 @@ impl Inbound for LocalMonitor {
             MonitorRequest::Resources => reply.send(&self.resources(), Bytes::new()),
             MonitorRequest::Activity(query) => {
                 reply.send(&self.finished.activity(&query), Bytes::new())
+            }
+            MonitorRequest::Stacks(subject) => {
+                let this = self.clone();
+                self.runtime.spawn(async move {
+                    match this.stacks(*subject).await {
+                        Some(stacks) => reply.send(&stacks, Bytes::new()),
+                        None => reply.fail("too many stacks are requested"),
+                    }
+                });
+            }
+            MonitorRequest::Profile(request) => {
+                let this = self.clone();
+                self.runtime.spawn(async move {
+                    match this.profile(*request).await {
+                        Some(profile) => reply.send(&profile, Bytes::new()),
+                        None => reply.fail("too many profiles are requested"),
+                    }
+                });
             }
             MonitorRequest::Spans(query) => {
                 let this = self.clone();

@@ -275,6 +275,7 @@ pub(super) async fn start(
         scheduler: scheduler.clone(),
         finished: spans,
         active: calls.clone(),
+        inspector: calls.clone(),
     })?;
     let collector = Collector::start(CollectorSetup {
         me,

@@ -35,6 +35,10 @@ const INVOKER_READS: &[&str] = &[
     "/v1/calls/{id}",
     "/v1/calls/{id}/logs",
     "/v1/calls/{id}/output",
+    "/v1/calls/{id}/stack",
+    "/v1/calls/{id}/profile",
+    "/v1/functions/{user}/{name}/stack",
+    "/v1/functions/{user}/{name}/profile",
 ];
 
 /// The parameters of an invocation that affect neither the code that runs nor its environment.

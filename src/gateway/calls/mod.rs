@@ -2,6 +2,7 @@
 
 mod actor_target;
 pub mod call_frames;
+pub mod inspection;
 pub mod invoke;
 pub mod jobs;
 pub mod request;

@@ -10,6 +10,7 @@ mod calls;
 mod cluster;
 mod data;
 mod functions;
+mod inspection;
 mod objects;
 mod operation;
 mod secrets;
@@ -33,6 +34,7 @@ pub fn document(routes: impl Iterator<Item = (&'static str, &'static str, RouteA
     actors::describe(&mut api);
     secrets::describe(&mut api);
     calls::describe(&mut api);
+    inspection::describe(&mut api);
     data::describe(&mut api);
     objects::describe(&mut api);
     cluster::describe(&mut api);

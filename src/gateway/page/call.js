@@ -9,7 +9,9 @@ import { count, duration, moment, number } from './format.js';
 import { invokeAgain } from './invoke.js';
 import { followLog } from './log.js';
 import { trafficMatrix } from './matrix.js';
+import { profileCard } from './profile.js';
 import { inputCard } from './repeat.js';
+import { stacksCard } from './stacks.js';
 import { spanName, timeline, treeBelow } from './timeline.js';
 import { button, callHref, callLink, card, empty, facts, nodeChip } from './widgets.js';
 import { notice, preview, requestLine, silentNodes, statusBadge, table } from './widgets.js';
@@ -22,6 +24,8 @@ export function callView(page, given) {
   const id = given.toLowerCase();
   const target = path`calls/${id}`;
   const charts = { timeline: timeline(page), flame: flameGraph(page), matrix: trafficMatrix(page) };
+  const stacks = stacksCard(page, target);
+  const profile = profileCard(page, target);
   let limit = SPANS;
   let log, input, output;
   /** What was loaded, once nothing can change it any more. */
@@ -90,6 +94,8 @@ export function callView(page, given) {
         tree && extent(tree),
         roots ? charts.timeline(roots, call.checkpoints?.events) : noSpans(call),
       ),
+      stacks(call),
+      profile(call),
       call.checkpoints && checkpointsCard(call.checkpoints),
       traffic && charts.matrix(traffic),
       roots?.some((root) => root.children.length) && charts.flame(roots),

@@ -49,7 +49,8 @@ function layOut(frames, zoom, { left, width, total, above }, into = []) {
   return into;
 }
 
-export function flameGraph(page) {
+/** Draws frames that have a `name`, a `total` and `children`, and remembers the zoom. */
+export function flameChart(page, { describe, hue }) {
   let zoom = [];
   let pointedAt = 'Select a frame to zoom in.';
   const zoomTo = (names) => () => {
@@ -62,7 +63,7 @@ export function flameGraph(page) {
     return button(frame.name, zoomTo(above), {
       key: above.join(),
       title: describe(frame),
-      style: { ...place, ...nodeHue(frame.calls[0].node) },
+      style: { ...place, ...hue(frame) },
       onfocus() {
         pointedAt = describe(frame);
         page.redraw();
@@ -71,16 +72,17 @@ export function flameGraph(page) {
     });
   }
 
-  return (roots) => {
-    const frames = framesOf(roots);
+  function draw(frames) {
     const total = sum(frames, (frame) => frame.total);
     const boxes = layOut(frames, zoom, { left: 0, width: 1, total, above: [] });
     const style = { '--rows': Math.max(1, ...boxes.map(({ above }) => above.length)) };
-    return card(
-      'Flame graph',
-      zoom.length > 1 && button('Zoom out', zoomTo([])),
-      h('div.flame', { style, onkeydown: arrowKeys() }, boxes.map(box)),
-      h('div.foot', pointedAt),
-    );
-  };
+    return [h('div.flame', { style, onkeydown: arrowKeys() }, boxes.map(box)), h('div.foot', pointedAt)];
+  }
+
+  return { draw, zoomOut: () => zoom.length > 1 && button('Zoom out', zoomTo([])) };
+}
+
+export function flameGraph(page) {
+  const chart = flameChart(page, { describe, hue: (frame) => nodeHue(frame.calls[0].node) });
+  return (roots) => card('Flame graph', chart.zoomOut(), chart.draw(framesOf(roots)));
 }

@@ -41,6 +41,8 @@ const FILES: &[(&str, &str)] = embedded![
     "repeat.js",
     "timeline.js",
     "flame.js",
+    "stacks.js",
+    "profile.js",
     "matrix.js",
     "log.js",
     "functions.js",
