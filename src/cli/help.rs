@@ -13,6 +13,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Functions", &["upload", "invoke", "mpirun", "schedule", "actors", "functions", "delete"]),
     ("Versions", &["config", "versions", "rollback", "download"]),
     ("Calls", &["ps", "status", "output", "logs", "cancel", "retry", "suspend", "resume"]),
+    ("Debugging", &["stack", "profile"]),
     ("State and files", &["state", "files", "secret", "locks", "shards"]),
     ("Administration", &["node", "recover", "upgrade", "settings", "gc", "user", "cert"]),
     ("Backups", &["backup", "restore"]),

@@ -33,6 +33,8 @@ pub struct InvokeOptions<'a> {
     pub actor: Option<&'a str>,
     pub actor_mode: Option<ActorMode>,
     pub environment: Vec<(String, String)>,
+    /// The W3C trace id, by which a profile selects the call and its descendants.
+    pub trace: Option<u128>,
     pub args: &'a [String],
 }
 
@@ -46,6 +48,7 @@ pub struct MpiOptions<'a> {
     pub has_more_stdin: bool,
     pub retries: Option<u32>,
     pub timeout: Duration,
+    pub trace: Option<u128>,
     pub args: &'a [String],
 }
 
@@ -164,6 +167,7 @@ impl InvokeOptions<'_> {
             .param("actor", self.actor)
             .param("env", self.environment.iter().map(|(name, value)| format!("{name}={value}")))
             .param("arg", self.args)
+            .header("traceparent", self.trace.map(traceparent))
     }
 }
 
@@ -178,12 +182,18 @@ impl MpiOptions<'_> {
             .param("retries", self.retries)
             .duration("timeout", Some(self.timeout))
             .param("arg", self.args)
+            .header("traceparent", self.trace.map(traceparent))
     }
 }
 
 fn invocation<'a>(function: &FunctionKey) -> ClientRequest<'a> {
     request("POST", format!("/v1/functions/{function}/invoke"))
         .repetition(Repetition::SynchronousCall)
+}
+
+/// The client has no span of its own, but the header needs a parent.
+fn traceparent(trace: u128) -> String {
+    format!("00-{trace:032x}-{:016x}-01", (trace as u64).max(1))
 }
 
 fn with_idempotency_key(req: ClientRequest<'_>) -> ClientRequest<'_> {

@@ -16,6 +16,7 @@ mod files;
 pub mod follow;
 mod functions;
 mod identity;
+mod inspection;
 mod invoke;
 mod jobs;
 mod nodes;
@@ -45,6 +46,7 @@ pub use self::calls::CallQuery;
 pub use self::file_name::FileName;
 #[cfg(test)]
 pub use self::functions::upload_query;
+pub use self::inspection::InspectionTarget;
 pub use self::invoke::{CallReply, CallStream, InvokeOptions, MpiOptions};
 pub use self::jobs::JobLogPosition;
 pub use self::request::{RESPONSE_TIMEOUT, TIMEOUT_MARGIN};

@@ -311,6 +311,7 @@ fn the_options_of_a_job_become_the_query() {
         retries: None,
         timeout: Duration::from_secs(5),
         args: &args,
+        trace: None,
     };
     let expected = "/v1/functions/a/b/invoke?mpi=8&map_by=node&hosts=n1,n2:4\
                     &tag_output&timeout=5000ms&arg=-x&arg=a%20b";

@@ -11,6 +11,7 @@ mod cluster;
 mod files;
 mod functions;
 mod gc;
+mod inspect;
 mod invoke;
 mod manual;
 pub mod mpirun;
@@ -64,6 +65,10 @@ pub enum Command {
     Output(calls::OutputArgs),
     /// Print what a call wrote to stdout and stderr.
     Logs(calls::LogsArgs),
+    /// Show where the threads of a call, a job or an actor are.
+    Stack(inspect::stack::StackArgs),
+    /// Sample running calls, and show where they spend their time.
+    Profile(inspect::profile::ProfileArgs),
     /// Cancel a call and all of its descendants.
     Cancel(calls::CancelArgs),
     /// List queued and running calls, and optionally completed ones.
@@ -174,6 +179,8 @@ pub fn run(
         Command::Status(args) => calls::status(globals, &args),
         Command::Output(args) => calls::output(globals, &args),
         Command::Logs(args) => calls::logs(globals, &args),
+        Command::Stack(args) => inspect::stack::run(globals, &args),
+        Command::Profile(args) => inspect::profile::run(globals, &args),
         Command::Cancel(args) => calls::cancel(globals, &args),
         Command::Ps(args) => calls::ps(globals, &args),
         Command::Top(args) => top::run(globals, &args),

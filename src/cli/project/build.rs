@@ -56,6 +56,8 @@ fn build_with_clang(project: &Project, sources: &[PathBuf]) -> CliResult<Bytes> 
     // Prevent file names from being parsed as options.
     command.args(sources.iter().map(|source| Path::new(".").join(source)));
     command.args(project.root.join("include").is_dir().then_some("-Iinclude"));
+    // Stacks then have files and lines. The project's flags can override this with `-g0`.
+    command.arg("-gline-tables-only");
     command.args(&project.flags).arg("-o").arg(&module);
     let _progress = Progress::step(format!("compiling {}", project.name.name));
     run_tool(project, &mut command)?;
@@ -71,6 +73,13 @@ struct CargoArtifact {
 fn build_with_cargo(project: &Project) -> CliResult<Bytes> {
     let mut command = tools::script("sdk/faasm-cargo")?;
     command.args(["build", "--release", "--message-format", "json-render-diagnostics"]);
+    // Stacks then have files and lines, unless the environment or the project's flags say otherwise.
+    for (name, value) in [("DEBUG", "line-tables-only"), ("STRIP", "none")] {
+        let name = format!("CARGO_PROFILE_RELEASE_{name}");
+        if std::env::var_os(&name).is_none() {
+            command.env(name, value);
+        }
+    }
     let messages = run_tool(project, command.args(&project.flags).stderr(Stdio::inherit()))?;
     let lines = messages.split(|byte| *byte == b'\n');
     let programs: Vec<CargoArtifact> =

@@ -31,7 +31,7 @@ const MAX_EXPLAINED_CALLS: usize = 10_000;
 
 /// Identifies a call by its id, or as the most recent call of a function.
 #[derive(Debug, Clone)]
-enum CallSelector {
+pub(super) enum CallSelector {
     Id(CallId),
     Newest(FunctionName),
 }
@@ -50,7 +50,7 @@ impl std::str::FromStr for CallSelector {
 }
 
 impl CallSelector {
-    fn id(&self, client: &ClusterClient) -> CliResult<String> {
+    pub(super) fn id(&self, client: &ClusterClient) -> CliResult<String> {
         let name = match self {
             Self::Id(call) => return Ok(call.to_string()),
             Self::Newest(name) => name,

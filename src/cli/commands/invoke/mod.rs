@@ -18,6 +18,8 @@ use faasm_wire::calls::cpus::Cpus;
 use faasm_wire::function::PlacementPolicy;
 
 use crate::client::{CallReply, ClusterClient, InvokeOptions};
+use crate::commands::inspect::recording::ProfileFlag;
+use crate::commands::inspect::stack;
 use crate::exit::{CliError, CliResult, ExitCodes};
 use crate::function::request::FunctionName;
 use crate::input::values::{parse_start_time, parse_variable, timeout};
@@ -96,6 +98,8 @@ pub struct CallArgs {
     /// Show only the output and errors, not the function's log or the call id.
     #[arg(short, long)]
     pub quiet: bool,
+    #[command(flatten)]
+    pub profile: ProfileFlag,
     /// Arguments passed to `main` after the function's name.
     #[arg(last = true, value_name = "ARGS")]
     pub args: Vec<String>,
@@ -120,6 +124,11 @@ pub fn run(globals: &GlobalArgs, args: &InvokeArgs) -> CliResult<u8> {
     };
     if !detached && options.at.is_none() && delay.is_none() {
         return call(&client, &function, &args.call, &options, globals.json);
+    }
+    if args.call.profile.profile.is_some() {
+        return Err(CliError::usage(
+            "--profile cannot be combined with --async, --at or --in; use `faasm profile CALL`",
+        ));
     }
     let submitted = client.submit(&function, &options, &read_input(&args.call)?)?;
     out::report(globals, &submitted, &submitted.call)?;
@@ -146,15 +155,46 @@ pub fn call(
     let view = if needs_view { describe(client, function)? } else { None };
     let default = view.as_ref().map_or(MAX_DEADLINE, |view| default_deadline(&view.limits));
     let deadline = args.timeout.unwrap_or(default);
-    let options =
-        &InvokeOptions { actor_mode: view.and_then(|view| view.actor), ..options.clone() };
-    let shows_log = !args.quiet && !json;
+    let actor_mode = view.and_then(|view| view.actor);
+    let result = args.profile.around(client, (function, options.actor), |trace| {
+        let options = InvokeOptions { actor_mode, trace, ..options.clone() };
+        let shows_log = !args.quiet && !json;
+        send_and_print(
+            client,
+            function,
+            &options,
+            (&input, deadline),
+            CallDisplay { shows_log, json },
+        )
+    });
+    if let Err(CliError { response: Some(error), .. }) = &result
+        && let Some(call) = error.call.as_ref().filter(|_| stack::has_reached_limit(error))
+        && !args.quiet
+        && !json
+    {
+        stack::print_final_stacks(client, call, true);
+    }
+    result
+}
+
+struct CallDisplay {
+    shows_log: bool,
+    json: bool,
+}
+
+fn send_and_print(
+    client: &ClusterClient,
+    function: &FunctionKey,
+    options: &InvokeOptions<'_>,
+    (input, deadline): (&[u8], Duration),
+    CallDisplay { shows_log, json }: CallDisplay,
+) -> CliResult<u8> {
     // A streamed request could not be repeated through another node.
     if shows_log && options.actor.is_none() {
-        let stream = client.invoke_streamed(function, options, &input, deadline)?;
+        let stream = client.invoke_streamed(function, options, input, deadline)?;
         return streamed::call(client, stream);
     }
-    let reply = client.invoke(function, options, &input, deadline);
+    let reply = client.invoke(function, options, input, deadline);
     if shows_log {
         print_log(client, &reply);
     }

@@ -40,6 +40,7 @@ const OPTIONS: &[(&[&str], Meaning)] = &[
     (&["oversubscribe"], Meaning::Alias("--oversubscribe")),
     (&["nooversubscribe"], Meaning::Alias("--nooversubscribe")),
     (&["l", "prepend-rank", "tag-output"], Meaning::Alias("--tag-output")),
+    (&["get-stack-traces", "report-state-on-timeout"], Meaning::Flag("--get-stack-traces")),
     (&["wd", "wdir"], Meaning::Alias("--wdir")),
     (&["genvall", "envall"], Meaning::Alias("--genvall")),
     (&["genvnone", "envnone"], Meaning::Alias("--genvnone")),

@@ -67,6 +67,8 @@ use self::stdin_replay::StdinReplay;
 use self::workdir::JobWorkdir;
 use crate::client::follow::{self, PrintOutcome};
 use crate::client::{CallStream, ClusterClient, MpiOptions};
+use crate::commands::inspect::recording::ProfileFlag;
+use crate::commands::inspect::stack;
 use crate::exit::{CliError, CliResult, file_error};
 use crate::function::flags::thread_count_parser;
 use crate::input::values::timeout;
@@ -109,6 +111,11 @@ pub struct MpirunArgs {
     /// Time limit for the job, including the wait for capacity [default: one day].
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     timeout: Option<Duration>,
+    /// Print where each rank was if the job fails or is cancelled. A timeout always does.
+    #[arg(long)]
+    get_stack_traces: bool,
+    #[command(flatten)]
+    profile: ProfileFlag,
     /// Save the job at this interval, so that it continues after the loss of a node. Implies
     /// --checkpoint.
     #[arg(long, value_name = "TIME", value_parser = timeout)]
@@ -333,29 +340,36 @@ fn run_job(globals: &GlobalArgs, args: &MpirunArgs) -> CliResult<u8> {
     let input =
         bundle::pack_input(&args.variables(&policy), (&paths, &mut workdir), stdin.initial)?;
     drop(packing);
-    let options = MpiOptions {
-        ranks: placement.ranks,
-        map_by: placement.map_by,
-        hosts: &placement.hosts,
-        tag_output: args.tag_output,
-        has_more_stdin: stdin.rest.is_some(),
-        retries: args.retries,
-        timeout: args.time_limit(),
-        args: program_args,
-    };
-    let (call, stream) = if args.has_checkpoints() {
-        let call =
-            client.submit_job(&function, &options, args.checkpoint_every, &input.bytes)?.call;
-        out::note(format_args!("faasm: submitted job {call}"));
-        (call, None)
-    } else {
-        let CallStream { call, body } = client.start_job(&function, &options, &input.bytes)?;
-        (call, Some(body))
-    };
-    drop(input.bytes);
-    let (stdin, has_lazy_inputs) = (stdin.rest, !input.lazy_files.is_empty());
-    lazy_upload::spawn_uploader(client.clone(), call.clone(), input.lazy_files);
-    supervise(globals, args, StartedJob { client, call, stream, stdin, has_lazy_inputs, workdir })
+    args.profile.around(&client.clone(), (&function, None), |trace| {
+        let options = MpiOptions {
+            ranks: placement.ranks,
+            map_by: placement.map_by,
+            hosts: &placement.hosts,
+            tag_output: args.tag_output,
+            has_more_stdin: stdin.rest.is_some(),
+            retries: args.retries,
+            timeout: args.time_limit(),
+            trace,
+            args: program_args,
+        };
+        let (call, stream) = if args.has_checkpoints() {
+            let call =
+                client.submit_job(&function, &options, args.checkpoint_every, &input.bytes)?.call;
+            out::note(format_args!("faasm: submitted job {call}"));
+            (call, None)
+        } else {
+            let CallStream { call, body } = client.start_job(&function, &options, &input.bytes)?;
+            (call, Some(body))
+        };
+        drop(input.bytes);
+        let (stdin, has_lazy_inputs) = (stdin.rest, !input.lazy_files.is_empty());
+        lazy_upload::spawn_uploader(client.clone(), call.clone(), input.lazy_files);
+        supervise(
+            globals,
+            args,
+            StartedJob { client, call, stream, stdin, has_lazy_inputs, workdir },
+        )
+    })
 }
 
 struct StartedJob {
@@ -424,6 +438,10 @@ fn supervise(globals: &GlobalArgs, args: &MpirunArgs, job: StartedJob) -> CliRes
     let record = retry_during_outage(max_outage, || follow::final_record(&client, &call))?;
     if globals.json {
         out::json(&record)?;
+    }
+    let has_reached_limit = record.error.as_ref().is_some_and(stack::has_reached_limit);
+    if has_reached_limit || args.get_stack_traces && record.result != Some(0) {
+        stack::print_final_stacks(&client, &call, false);
     }
     live.into_iter().for_each(WorkdirSync::finish);
     let has_all_files = has_checkpoints && record.result.is_some();

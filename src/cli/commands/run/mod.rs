@@ -175,6 +175,12 @@ impl RunArgs {
         if project.ranks.is_some() {
             return Err(CliError::usage("an MPI program cannot be a web endpoint"));
         }
+        if call.profile.profile.is_some() {
+            return Err(CliError::usage(
+                "--profile does not apply to a web endpoint; upload it to a cluster, and run \
+                 `faasm profile NAME` while it gets requests",
+            ));
+        }
         if call.input.is_some() || call.input_file.is_some() || !call.args.is_empty() {
             return Err(CliError::usage(
                 "a web endpoint takes no --input, --input-file or arguments; omit them, and send \
@@ -219,6 +225,12 @@ impl RunArgs {
         words.extend(call.environment.iter().map(|text| format!("{variable}={text}")));
         let mut line: Vec<OsString> = words.into_iter().map(OsString::from).collect();
         line.extend(call.input_file.iter().flat_map(|path| [OsString::from(file), path.into()]));
+        line.extend(
+            call.profile
+                .profile
+                .iter()
+                .map(|prefix| OsString::from_iter(["--profile=".as_ref(), prefix.as_os_str()])),
+        );
         line.extend([view.function.clone().into(), "--".into()]);
         line.extend(call.args.iter().map(OsString::from));
         line
