@@ -21,6 +21,7 @@ mod calls;
 mod cli;
 mod containers;
 mod data_directory;
+mod debugging;
 mod deletion_evidence;
 mod deployment;
 mod durable_calls;
