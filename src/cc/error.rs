@@ -26,6 +26,18 @@ pub enum CcError {
     UnsupportedOption(String),
     #[error("{0} is not supported by flang, and ignoring it would change the program's behaviour")]
     UnsupportedFortranOption(String),
+    #[error("-fsanitize={0} is not supported; the available sanitizers are address and undefined")]
+    UnsupportedSanitizer(&'static str),
+    #[error(
+        "sanitizers require the clang-22 toolchain; run `faasm setup --toolchain clang-22`, and \
+         unset WASI_SDK_PATH and FAASM_TOOLCHAIN"
+    )]
+    SanitizerToolchain,
+    #[error(
+        "the sanitizers' runtime has no function {0}; remove its call or the option that needs it, \
+         and recompile the objects with this compiler"
+    )]
+    MissingSanitizerFunction(String),
     #[error("the Fortran compiler is not installed; run `faasm setup --lang fortran`")]
     NoFortran,
     #[error("{0} was compiled with flang 19, whose runtime library differs; recompile it")]

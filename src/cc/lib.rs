@@ -16,6 +16,7 @@
 //! | `exceptions`, `threading` | Whether a program gets exceptions and threads |
 //! | `common_symbols` | `-fcommon` and common blocks |
 //! | `lto`, `profiling` | Link-time optimization, and the options for profiles and coverage |
+//! | `sanitizers` | The options and the runtimes of `-fsanitize` |
 //! | `objects` | Reading, resolving and patching the linker's inputs |
 //! | `link`, `dynamic` | Linking programs and shared libraries |
 //! | `null_checks` | The mark with which a module makes null pointers trap |
@@ -47,6 +48,7 @@ mod objects;
 mod plan;
 mod process;
 mod profiling;
+mod sanitizers;
 mod threading;
 mod toolchain;
 mod wide_arithmetic;
@@ -131,6 +133,7 @@ fn build(mut request: Request, sdk: PathBuf, cache: PathBuf) -> CcResult<()> {
         temporary: temporary.path().to_owned(),
     };
     profiling::select_options(&mut context)?;
+    sanitizers::options::select(&mut context)?;
     if context.request.stage != Stage::Preprocess && !context.request.has_option(&["-w"]) {
         for IgnoredOption { option, reason } in &context.request.ignored_options {
             context.warn(format_args!("{option} is ignored: {reason}"));

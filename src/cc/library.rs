@@ -24,6 +24,9 @@ const HOST_PREFIXES: [&str; 5] = ["MPI_", "PMPI_", "MPIX_", "PMPIX_", "__faasm_"
 /// In a program without exceptions, the host implements these by aborting the call.
 const THROW_FUNCTIONS: [&str; 3] = ["allocate_exception", "throw", "begin_catch"];
 const CATCH_FUNCTIONS: [&str; 3] = ["free_exception", "end_catch", "rethrow"];
+/// AddressSanitizer takes its memory from the heap of multithreaded programs, even without threads.
+const SANITIZER_SOURCES: [&str; 4] =
+    ["sanitizers/*.c", "sanitizers/address/*.c", "sanitizers/undefined/*.c", "pthread/heap.c"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LibraryVariant {
@@ -32,6 +35,8 @@ pub enum LibraryVariant {
     /// Only the OpenMP runtime, limited to one thread, for objects that were compiled with
     /// `-fopenmp` but are linked without threads.
     SerialOpenmp,
+    /// Only the runtimes of the sanitizers.
+    Sanitizers { threaded: bool },
 }
 
 /// The programs into which an object of the library may be linked.
@@ -60,7 +65,7 @@ impl SdkLibrary {
     /// Returns the library, and builds it first unless it is cached or this is a dry run.
     pub fn get(context: &BuildContext, variant: LibraryVariant) -> CcResult<Self> {
         let objects = objects(context, variant)?;
-        let key = cache_key(context, &objects)?;
+        let key = cache_key(context, variant, &objects)?;
         let library = Self { directory: context.cache.join(format!("sdk/{key:032x}")), objects };
         if !context.request.dry_run && !library.directory.exists() {
             library.build(context)?;
@@ -144,7 +149,8 @@ impl SdkLibrary {
 /// Lists the objects of a variant, and how each is compiled.
 fn objects(context: &BuildContext, variant: LibraryVariant) -> CcResult<Vec<LibraryObject>> {
     let (toolchain, sources) = (&context.toolchain, context.sdk.join("src"));
-    let threaded = variant == LibraryVariant::Threaded;
+    let threaded =
+        matches!(variant, LibraryVariant::Threaded | LibraryVariant::Sanitizers { threaded: true });
     let clang = |exceptions| {
         let clang = context.clang(threaded, exceptions).args_if(threaded, &["-pthread"]);
         let clang = clang.args_if(toolchain.has_wide_arithmetic(), &[wide_arithmetic::ENABLE]);
@@ -167,6 +173,12 @@ fn objects(context: &BuildContext, variant: LibraryVariant) -> CcResult<Vec<Libr
         LibraryVariant::SerialOpenmp => {
             let c = c.args(["-matomics", "-mbulk-memory", "-fPIC", "-DFAASM_ONE_THREAD"]);
             add("openmp/*.c", ObjectGroup::All, &c)?;
+            return Ok(objects);
+        }
+        LibraryVariant::Sanitizers { .. } => {
+            for pattern in SANITIZER_SOURCES {
+                add(pattern, ObjectGroup::All, &c)?;
+            }
             return Ok(objects);
         }
         LibraryVariant::SingleThreaded => &["one_thread/*.c"],
@@ -230,7 +242,7 @@ fn matching_files(root: &Path, pattern: &str) -> CcResult<Vec<PathBuf>> {
 
 /// Hashes all that the library depends on. The location of the SDK is left out, so that copies of
 /// it share a library.
-fn cache_key(context: &BuildContext, objects: &[LibraryObject]) -> CcResult<u128> {
+fn cache_key(context: &BuildContext, variant: LibraryVariant, objects: &[LibraryObject]) -> CcResult<u128> {
     let mut hasher = Xxh3::new();
     let clang = &context.toolchain.clang;
     let clang = fs::metadata(clang).map_err(CcError::file(clang))?;
@@ -241,7 +253,12 @@ fn cache_key(context: &BuildContext, objects: &[LibraryObject]) -> CcResult<u128
         hasher.update(compiler.to_string().replace(&*context.sdk.to_string_lossy(), "").as_bytes());
     }
     objects.iter().for_each(|object| hasher.update(object.name.as_bytes()));
-    hash_files(&mut hasher, vec![context.sdk.join("src"), context.sdk.join("include")])?;
+    let mut inputs = sorted_entries(&context.sdk.join("src"))?;
+    if !matches!(variant, LibraryVariant::Sanitizers { .. }) {
+        inputs.retain(|path| !path.ends_with("sanitizers"));
+    }
+    inputs.push(context.sdk.join("include"));
+    hash_files(&mut hasher, inputs)?;
     Ok(hasher.digest128())
 }
 

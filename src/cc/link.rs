@@ -12,7 +12,7 @@ use super::dynamic;
 use super::error::{CcError, CcResult};
 use super::flags::BuildContext;
 use super::fortran;
-use super::library::{LibraryVariant, ObjectGroup, SdkLibrary};
+use super::library::{LibraryObject, LibraryVariant, ObjectGroup, SdkLibrary};
 use super::lto;
 use super::math;
 use super::null_checks;
@@ -20,6 +20,7 @@ use super::objects::symbols::ObjectSymbols;
 use super::objects::tables::ObjectTables;
 use super::objects::{self, LinkerInputs, ThreadLocals, archive};
 use super::process::{Invocation, joined, read_file, write_file};
+use super::sanitizers::runtime::{ProgramKind, SanitizerRuntime};
 use super::threading::{OPENMP_PREFIX, ThreadFacts};
 
 /// The size of the main thread's stack, which is that of Linux. `--stack-first` puts the stack at
@@ -69,6 +70,7 @@ pub struct LinkStep<'a> {
     context: &'a BuildContext,
     inputs: LinkerInputs,
     mode: LinkMode,
+    sanitizers: SanitizerRuntime,
     /// Commands that generate objects for the link.
     preparations: Vec<Invocation>,
     linker: Invocation,
@@ -85,6 +87,13 @@ struct LinkMode {
     loads_libraries: bool,
     has_serial_openmp: bool,
     has_fortran: bool,
+}
+
+impl LinkMode {
+    fn program_kind(self) -> ProgramKind {
+        let Self { threaded, exceptions, loads_libraries, .. } = self;
+        ProgramKind { threaded, exceptions, loads_libraries }
+    }
 }
 
 impl<'a> LinkStep<'a> {
@@ -124,6 +133,12 @@ impl<'a> LinkStep<'a> {
             has_serial_openmp: !threaded && objects.needs_prefix(OPENMP_PREFIX),
             has_fortran,
         };
+        // A shared library takes the runtimes from the program that loads it.
+        let sanitizers = if request.stage == Stage::Program {
+            SanitizerRuntime::select(context, &objects, mode.program_kind())?
+        } else {
+            SanitizerRuntime::default()
+        };
         let common_symbols = common_symbols::largest_definitions(&objects.uneven_common_symbols());
         // Many makefiles pass `-g` only to the compiler.
         let has_debug_info = request.debug_info || objects.find(|it| it.has_debug_info).is_some();
@@ -155,6 +170,7 @@ impl<'a> LinkStep<'a> {
             context,
             inputs,
             mode,
+            sanitizers,
             preparations: Vec::new(),
             linker,
             expected_imports: None,
@@ -232,6 +248,7 @@ impl<'a> LinkStep<'a> {
                     THREAD_OPTIONS.into(),
                 ]);
             }
+            _ if self.sanitizers.replaces_allocator => {}
             _ => {
                 self.add(["-Wl,--wrap=calloc"]);
                 // The linker does not take a function from an archive for its wrapper alone.
@@ -249,6 +266,7 @@ impl<'a> LinkStep<'a> {
             ThreadLocals::Absolute
         })?);
         self.add(toolchain.extra_library_directory().map(|directory| joined("-L", directory)));
+        self.add(self.sanitizers.arguments());
         self.add_sdk(&library)?;
         self.add(EMULATIONS);
         if request.has_cxx() {
@@ -289,9 +307,11 @@ impl<'a> LinkStep<'a> {
     /// Adds the SDK library, which precedes the libc so that its definitions take precedence.
     fn add_sdk(&mut self, library: &SdkLibrary) -> CcResult<()> {
         let (request, mode) = (&self.context.request, self.mode);
-        let (mut paths, mut exported) = (Vec::new(), Vec::new());
+        let mut paths = Vec::new();
+        let mut exported = self.sanitizers.objects.clone();
         for (object, path) in library.objects() {
             let is_usable = match object.group {
+                ObjectGroup::All if self.sanitizers.replaces_allocator && is_cache(object) => false,
                 ObjectGroup::All => {
                     !(mode.has_serial_openmp && object.source.ends_with("openmp.c"))
                 }
@@ -413,6 +433,11 @@ impl fmt::Display for LinkStep<'_> {
         self.preparations.iter().try_for_each(|clang| writeln!(f, "{clang}"))?;
         self.linker.fmt(f)
     }
+}
+
+/// Whether an object wraps the libc's allocator, and so links only with `--wrap`.
+fn is_cache(object: &LibraryObject) -> bool {
+    object.source.ends_with("malloc_cache.c") || object.source.ends_with("clearing.c")
 }
 
 /// The functions that abort instead of throwing in a C++ library that was built without exceptions.

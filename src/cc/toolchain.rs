@@ -233,6 +233,12 @@ impl Toolchain {
         self.llvm >= 21
     }
 
+    /// Whether the sanitizers' runtimes work, which rely on the SDK's threads and the interface of
+    /// clang 22.
+    pub fn has_sanitizers(&self) -> bool {
+        self.llvm >= 22 && self.uses_sdk_pthreads()
+    }
+
     /// The directory of the C++ library with exceptions, for a program with or without threads.
     pub fn exception_libraries(&self, threaded: bool) -> Option<PathBuf> {
         match &self.threads {

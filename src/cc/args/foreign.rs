@@ -57,7 +57,7 @@ const HARDENING: &str = "\
 const DEFAULTS: &str = "\
     -fext-numeric-literals -fconcepts -fcoroutines -fpermitted-flt-eval-methods=* -fopenacc* \
     -fuse-ld=* -specs=* -ftree-parallelize-loops=* -static-libgcc -static-libstdc++ -pie \
-    -no-pie -fPIE -fpie";
+    -no-pie -fPIE -fpie -static-libasan -static-libubsan -shared-libasan";
 
 /// The selection of x86 processors and their features.
 const X86: &str = "\
@@ -121,9 +121,10 @@ const MISSING_FEATURES: &[(&str, &str)] = &[
     ("-fnon-call-exceptions", "a trap cannot be caught"),
     ("-ffpe-trap=*", "WebAssembly has no floating-point traps"),
     (
-        "-fcheck=* -fbounds-check -fcheck-array-temporaries",
-        "the compiler has no such run-time checks",
+        "-fcheck=*bounds* -fcheck=*all* -fcheck=*pointer* -fbounds-check",
+        "flang has no such run-time checks; -fsanitize=address finds accesses outside an array",
     ),
+    ("-fcheck=* -fcheck-array-temporaries", "the compiler has no such run-time checks"),
     ("-finit-real=*nan -finit-real=*inf", "flang does not initialize local variables"),
 ];
 

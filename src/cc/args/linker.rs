@@ -102,6 +102,7 @@ pub fn add_library(request: &mut Request, name: &OsStr) {
     match name.to_str() {
         // These are part of the SDK or the toolchain.
         Some("atomic" | "gcc" | "gcc_s" | "stdc++fs" | "dl" | "quadmath") => return,
+        Some("asan" | "ubsan") => return,
         Some("gomp" | "omp" | "iomp5") => {
             request.asks_for_threads = true;
             return;

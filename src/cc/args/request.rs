@@ -114,6 +114,8 @@ pub struct Request {
     pub debug_info: bool,
     /// `-mno-null-checks`.
     pub omits_null_checks: bool,
+    /// Whether `-fsanitize=address` is in effect, once the driver has checked the options.
+    pub sanitizes_addresses: bool,
     pub position_independent: bool,
     /// Whether a library's own functions can be replaced by those of the program.
     pub interposition: bool,

@@ -203,6 +203,9 @@ impl<'a> FortranStep<'a> {
         }
         let mut text =
             ir::translate(&text, &self.toolchain.signatures()?).map_err(|it| self.rejection(it))?;
+        if self.context.request.sanitizes_addresses {
+            text = ir::sanitize_addresses(&text);
+        }
         let args = options::front_end_args(&self.context.request);
         let kind = args.iter().rfind(|it| it.to_string_lossy().starts_with("-fdefault-integer-"));
         if kind.is_some_and(|it| it == "-fdefault-integer-8")

@@ -11,12 +11,14 @@
 //! | `closures` | Internal procedures as arguments |
 //! | `runtime` | Calls to the runtime library |
 //! | `target` | Attributes, linkage, and replacements for intrinsics |
+//! | `sanitizer` | Preparing the result for AddressSanitizer |
 
 mod allowlist;
 mod closures;
 mod complex;
 mod implicit;
 mod runtime;
+mod sanitizer;
 mod sizes;
 pub mod syntax;
 mod target;
@@ -24,6 +26,7 @@ mod target;
 mod tests;
 
 pub use runtime::RuntimeSignatures;
+pub use sanitizer::sanitize_addresses;
 use syntax::Module;
 
 /// A construct that has no translation.
