@@ -15,7 +15,7 @@ use super::longs::{self, LongHints};
 use super::math::{ERRNO_OPTION, MathErrno};
 use super::objects::symbols::PTHREAD_SECTION;
 use super::process::{Invocation, ToolOutput, read_file, write_file};
-use super::{common_symbols, objects, process, wide_arithmetic};
+use super::{common_symbols, objects, process, sanitizers, wide_arithmetic};
 
 /// Options that turn off the warnings from which formats are corrected.
 const HIDES_FORMATS: &[&str] = &["-w", "-Wno-format", "-Wformat=0", "-Wno-everything", "-Wno-all"];
@@ -77,6 +77,12 @@ impl<'a> CompileStep<'a> {
         };
         // In C, exceptions only implement `setjmp`, and cost nothing without it.
         let compiler = context.compiler(exceptions || source.language != SourceLanguage::Cxx);
+        let has_cleanups = match source.language {
+            SourceLanguage::Cxx => exceptions,
+            _ => request.exceptions == Some(true),
+        };
+        let compiler =
+            compiler.args(sanitizers::options::for_exceptions(request).filter(|_| has_cleanups));
         let errno = MathErrno::new(context, &source.path);
         let compiler = compiler.args_if(errno.is_enabled, &[ERRNO_OPTION]);
         Self { context, source, compiler, errno, output_options, object, directory }

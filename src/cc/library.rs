@@ -36,7 +36,9 @@ pub enum LibraryVariant {
     /// `-fopenmp` but are linked without threads.
     SerialOpenmp,
     /// Only the runtimes of the sanitizers.
-    Sanitizers { threaded: bool },
+    Sanitizers {
+        threaded: bool,
+    },
 }
 
 /// The programs into which an object of the library may be linked.
@@ -242,7 +244,11 @@ fn matching_files(root: &Path, pattern: &str) -> CcResult<Vec<PathBuf>> {
 
 /// Hashes all that the library depends on. The location of the SDK is left out, so that copies of
 /// it share a library.
-fn cache_key(context: &BuildContext, variant: LibraryVariant, objects: &[LibraryObject]) -> CcResult<u128> {
+fn cache_key(
+    context: &BuildContext,
+    variant: LibraryVariant,
+    objects: &[LibraryObject],
+) -> CcResult<u128> {
     let mut hasher = Xxh3::new();
     let clang = &context.toolchain.clang;
     let clang = fs::metadata(clang).map_err(CcError::file(clang))?;

@@ -10,10 +10,9 @@ use crate::process::joined;
 /// The shadow is allocated at run time, because the stack occupies clang's default address. Without
 /// the indicators, variables that `-fcommon` merges are not duplicate symbols. The private aliases
 /// make each object mark the redzone of its own copy.
-const ADDRESS_OPTIONS: [&str; 6] = [
+const ADDRESS_OPTIONS: [&str; 5] = [
     "-mllvm",
     "-asan-force-dynamic-shadow",
-    "-fsanitize-address-use-after-return=never",
     "-fno-sanitize-address-use-odr-indicator",
     "-mllvm",
     "-asan-use-private-alias",
@@ -43,12 +42,20 @@ pub fn select(context: &mut BuildContext) -> CcResult<()> {
     }
     request.options.extend(ADDRESS_OPTIONS.map(OsString::from));
     request.options.push(joined("-isystem", context.sdk.join("src/sanitizers/include")));
+    // Clang would give no redzone to a variable that another module can replace.
+    request.interposition = false;
     // The driver's default of -O2 would remove some of the faulty accesses.
     if request.optimization.is_none() {
         request.optimization = Some("0".into());
         request.options.push("-O0".into());
     }
     Ok(())
+}
+
+/// Clang's additional options for a source that may have cleanups for exceptions. It takes the end
+/// of each cleanup for the end of the function, and would report later uses of its variables.
+pub fn for_exceptions(request: &Request) -> Option<&'static str> {
+    request.sanitizes_addresses.then_some("-fsanitize-address-use-after-return=never")
 }
 
 fn filter(request: &mut Request) -> CcResult<()> {
@@ -66,11 +73,6 @@ fn filter(request: &mut Request) -> CcResult<()> {
             let disables = |name: &str| list.split(',').any(|it| it == name || it == "all");
             request.sanitizes_addresses &= !disables("address");
             rejected.retain(|name: &&str| !disables(name));
-        }
-        if text.starts_with("-fsanitize-address-use-after-return") && !text.ends_with("=never") {
-            let reason = "uses of a returned function's variables are not detected";
-            request.ignored_options.push(IgnoredOption { option: text.into_owned(), reason });
-            continue;
         }
         request.options.push(option);
     }

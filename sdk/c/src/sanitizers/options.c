@@ -8,9 +8,10 @@
 #define SEPARATORS ":, \t\n"
 
 // Options of compiler-rt that ask for what this runtime does anyway, or that only affect the appearance.
-static const char *const harmless[] = {"symbolize",     "color",         "print_summary",     "print_legend",
-                                       "strict_memcmp", "handle_segv",   "disable_coredump",  "fast_unwind_on_malloc",
-                                       "verbosity",     "replace_str",   "replace_intrin",    "external_symbolizer_path"};
+static const char *const harmless[] = {
+    "color",         "disable_coredump", "external_symbolizer_path", "fast_unwind_on_malloc",
+    "handle_segv",   "print_legend",     "print_summary",            "replace_intrin",
+    "replace_str",   "strict_memcmp",    "symbolize",                "verbosity"};
 
 static bool equals(const char *text, size_t length, const char *word)
 {

@@ -16,11 +16,22 @@ enum {
     STACK_LEFT_REDZONE = 0xf1,
     STACK_MIDDLE_REDZONE = 0xf2,
     STACK_RIGHT_REDZONE = 0xf3,
+    AFTER_RETURN = 0xf5,
     POISONED_BY_USER = 0xf7,
     OUT_OF_SCOPE = 0xf8,
     GLOBAL_REDZONE = 0xf9,
     HEAP_REDZONE = 0xfa,
     HEAP_FREED = 0xfd,
+};
+
+// Clang stores this in the left redzone of a frame.
+struct FrameHeader {
+    uint32_t magic;
+    // The number of variables, and then for each its offset, its size, and the length and text of `NAME[:LINE]`.
+    const char *variables;
+    void *function;
+    // The runtime stores this in a frame of the fake stack.
+    uintptr_t stack_pointer;
 };
 
 // The settings of ASAN_OPTIONS, under their names there. docs/guides/sanitizers.md describes them.
@@ -40,6 +51,7 @@ struct AddressOptions {
 };
 
 extern struct AddressOptions faasm_asan_options;
+extern int __asan_option_detect_stack_use_after_return;
 // The start of the shadow, or 0 before the initialization.
 extern uintptr_t __asan_shadow_memory_dynamic_address;
 // The highest address that has a shadow.

@@ -31,6 +31,7 @@ NEVER_INLINE void faasm_asan_report_overlap(const char *kind, uintptr_t to, size
                           from, from + from_size);
     faasm_asan_print_stack(&report);
     faasm_asan_describe(to);
+    faasm_asan_describe(from);
     faasm_asan_end(&report, true);
 }
 

@@ -5,13 +5,7 @@
 #include "address.h"
 
 #define LIVE_FRAME 0x41b58ab3
-
-// Clang stores this in the left redzone of a frame.
-struct FrameHeader {
-    uint32_t magic;
-    // The number of variables, and then for each its offset, its size, and the length and text of `NAME[:LINE]`.
-    const char *variables;
-};
+#define RETIRED_FRAME 0x45e0360e
 
 struct Variable {
     uintptr_t offset;
@@ -25,6 +19,10 @@ struct Variable {
 static uintptr_t find_frame(uintptr_t address)
 {
     uintptr_t position = address & -GRANULE;
+    for (; *shadow_of(position) == AFTER_RETURN; position -= GRANULE) {
+        if (((const struct FrameHeader *)position)->magic == RETIRED_FRAME)
+            return position;
+    }
     while (position > 0 && *shadow_of(position) == STACK_RIGHT_REDZONE)
         position -= GRANULE;
     for (uint8_t mark; (mark = *shadow_of(position)) != STACK_LEFT_REDZONE; position -= GRANULE) {
@@ -34,7 +32,9 @@ static uintptr_t find_frame(uintptr_t address)
     }
     while (*shadow_of(position - GRANULE) == STACK_LEFT_REDZONE)
         position -= GRANULE;
-    return ((const struct FrameHeader *)position)->magic == LIVE_FRAME ? position : 0;
+    // A function that has handled an exception may already have marked its frame as retired.
+    const uint32_t magic = ((const struct FrameHeader *)position)->magic;
+    return magic == LIVE_FRAME || magic == RETIRED_FRAME ? position : 0;
 }
 
 static struct Variable parse_variable(char **text)

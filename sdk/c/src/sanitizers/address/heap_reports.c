@@ -28,7 +28,8 @@ static const struct Chunk *chunk_before(uintptr_t address)
 
 static const struct Chunk *chunk_after(uintptr_t address)
 {
-    for (uintptr_t start = align_up(address + 1, MIN_ALIGNMENT); start - address < MAX_DISTANCE; start += MIN_ALIGNMENT) {
+    const uintptr_t first = align_up(address + 1, MIN_ALIGNMENT);
+    for (uintptr_t start = first; start - address < MAX_DISTANCE; start += MIN_ALIGNMENT) {
         const struct Chunk *const chunk = faasm_asan_chunk_at(start);
         if (chunk != NULL)
             return chunk;
@@ -57,7 +58,8 @@ bool faasm_asan_describe_heap(uintptr_t address)
 {
     const struct Chunk *const chunk = nearest_chunk(address);
     if (chunk == NULL && *shadow_of(address) == HEAP_FREED) {
-        faasm_sanitizer_print("0x%08lx was freed too long ago to know where; raise quarantine_size_mb in ASAN_OPTIONS\n",
+        faasm_sanitizer_print("0x%08lx was freed too long ago to know where; "
+                              "raise quarantine_size_mb in ASAN_OPTIONS\n",
                               address);
         return true;
     }

@@ -94,6 +94,8 @@ static const char *kind_of_access(uintptr_t address)
     case ALLOCA_LEFT_REDZONE:
     case ALLOCA_RIGHT_REDZONE:
         return "dynamic-stack-buffer-overflow";
+    case AFTER_RETURN:
+        return "stack-use-after-return";
     case OUT_OF_SCOPE:
         return "stack-use-after-scope";
     case GLOBAL_REDZONE:

@@ -39,6 +39,7 @@ static void read_options(const char *defaults)
                                      OPTION(new_delete_type_mismatch),
                                      OPTION(quarantine_size_mb),
                                      OPTION(redzone),
+                                     {"detect_stack_use_after_return", &__asan_option_detect_stack_use_after_return},
                                      {"print_stacktrace", &print_stacktrace},
                                      {NULL, NULL}};
     faasm_sanitizer_read_options("ASAN_OPTIONS", defaults, options);

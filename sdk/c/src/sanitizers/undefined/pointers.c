@@ -93,7 +93,8 @@ HANDLER(nullability_arg, (struct ArgumentCheck *check), (check))
     report_null_argument(check, "_Nonnull type annotation specified here");
 }
 
-static void report_null_result(const struct SourceLocation *attribute, struct SourceLocation *location, const char *note)
+static void report_null_result(const struct SourceLocation *attribute, struct SourceLocation *location,
+                               const char *note)
 {
     if (!faasm_ubsan_begin(location))
         return;
