@@ -102,7 +102,8 @@ int fcntl(int fd, int what, ...)
 {
     va_list arguments;
     va_start(arguments, what);
-    void *argument = va_arg(arguments, void *);
+    // The list is a null pointer if the caller passes no further argument.
+    void *argument = arguments != NULL ? va_arg(arguments, void *) : NULL;
     va_end(arguments);
     switch (what) {
     case F_DUPFD:

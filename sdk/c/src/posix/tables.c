@@ -15,7 +15,8 @@ int ioctl(int fd, int request, ...)
 {
     va_list arguments;
     va_start(arguments, request);
-    void *argument = va_arg(arguments, void *);
+    // The list is a null pointer if the caller passes no further argument.
+    void *argument = arguments != NULL ? va_arg(arguments, void *) : NULL;
     va_end(arguments);
     // The libc's FIONREAD handles pipes and files, but reports 0 for every socket.
     const int64_t unread = request == FIONREAD ? host_socket_get(fd, HOST_READABLE_BYTES) : -ENOTSOCK;
