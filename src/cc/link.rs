@@ -91,8 +91,8 @@ struct LinkMode {
 
 impl LinkMode {
     fn program_kind(self) -> ProgramKind {
-        let Self { threaded, exceptions, loads_libraries, .. } = self;
-        ProgramKind { threaded, exceptions, loads_libraries }
+        let Self { threaded, exceptions, loads_libraries, has_fortran, .. } = self;
+        ProgramKind { threaded, exceptions, loads_libraries, has_fortran }
     }
 }
 

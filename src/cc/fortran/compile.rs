@@ -90,6 +90,8 @@ impl<'a> FortranStep<'a> {
     fn flang(&self) -> Invocation {
         let request = &self.context.request;
         let level = match request.optimization.as_deref() {
+            // At -O0, flang leaves most array operations to its library, which is not instrumented.
+            Some("0") if request.sanitizes_addresses => "-O1",
             Some("0") => "-O0",
             Some("" | "1" | "g" | "s" | "z") => "-O1",
             _ => "-O2",

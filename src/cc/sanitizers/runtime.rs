@@ -22,6 +22,7 @@ pub struct ProgramKind {
     pub threaded: bool,
     pub exceptions: bool,
     pub loads_libraries: bool,
+    pub has_fortran: bool,
 }
 
 #[derive(Debug, Default)]
@@ -115,6 +116,7 @@ fn needs_address_part(
     source: &Path,
 ) -> bool {
     match source.file_name().and_then(|name| name.to_str()) {
+        Some("fortran.c") => kind.has_fortran,
         Some("jump.c") => objects.needs_any(&["__wasm_longjmp"]),
         Some("throw.c") => kind.exceptions,
         Some("thread_exit.c") => kind.threaded,

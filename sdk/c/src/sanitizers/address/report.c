@@ -5,7 +5,7 @@
 // With halt_on_error=0, the program ends after this many different errors.
 #define MAX_ERRORS 25
 // Two errors are the same if this many of their innermost frames are, which include the runtime's.
-#define COMPARED_FRAMES 6
+#define COMPARED_FRAMES 12
 
 // The hashes of the stacks that have been reported.
 static uint64_t reported[MAX_ERRORS];
