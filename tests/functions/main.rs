@@ -7,6 +7,7 @@ mod libraries;
 mod linux;
 mod math;
 mod mpi;
+mod sanitizers;
 mod sdk;
 mod shared_state;
 mod sockets;
