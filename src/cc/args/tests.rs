@@ -58,6 +58,12 @@ fn linker_options_are_separated_into_those_of_wasm_ld_and_of_elf_linkers() {
 }
 
 #[test]
+fn a_program_with_data_at_low_addresses_has_no_null_checks() {
+    assert!(!request("a.c").omits_null_checks);
+    assert!(request("a.c -Wl,--no-stack-first").omits_null_checks);
+}
+
+#[test]
 fn options_of_gcc_are_ignored_or_translated() {
     let request =
         request("a.c -fno-tree-pre -mno-avx2 -flto=4 -flto=thin -O6 -gstabs -mno-simd128");
