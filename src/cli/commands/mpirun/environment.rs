@@ -2,9 +2,9 @@
 
 use clap::Args;
 
-/// Variables with this prefix are forwarded by default. The rest of the environment is not, because
+/// Variables with these prefixes are forwarded by default. The rest of the environment is not, because
 /// it may contain secrets and the cluster may belong to someone else.
-const OPENMP_PREFIX: &str = "OMP_";
+const FORWARDED_PREFIXES: &[&str] = &["OMP_", "ASAN_OPTIONS", "UBSAN_OPTIONS"];
 /// Variables that `--genvall` omits: the node sets them, or they describe the local machine.
 const LOCAL_NAMES: &[&str] = &["HOME", "HOSTNAME", "PWD", "TMPDIR", "USER"];
 /// Likewise by prefix. `FAASM_` includes the access token.
@@ -14,7 +14,7 @@ const LOCAL_PREFIXES: &[&str] = &["BASH_FUNC_", "FAASM_", "MPI_LOCAL", "OMPI_", 
 #[derive(Debug, Args)]
 pub struct RankEnvironmentArgs {
     /// Set an environment variable for all ranks; NAME alone forwards its local value, if set. Can
-    /// be repeated. OMP_* variables are forwarded by default.
+    /// be repeated. OMP_*, ASAN_OPTIONS and UBSAN_OPTIONS are forwarded by default.
     #[arg(short = 'x', value_name = "NAME[=VALUE]")]
     variables: Vec<String>,
     /// Like -x, which takes precedence.
@@ -41,7 +41,7 @@ impl RankEnvironmentArgs {
             let has_local_prefix = LOCAL_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
             return !has_local_prefix && !LOCAL_NAMES.contains(&name);
         }
-        !self.genvnone && name.starts_with(OPENMP_PREFIX)
+        !self.genvnone && FORWARDED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
     }
 }
 
@@ -64,9 +64,16 @@ mod tests {
     }
 
     #[test]
-    fn only_openmp_variables_are_forwarded_by_default() {
+    fn openmp_variables_are_forwarded_by_default() {
         assert_eq!(entries(""), ["OMP_NUM_THREADS"]);
         assert_eq!(entries("--genvnone -x SEED"), ["SEED"]);
+    }
+
+    #[test]
+    fn the_options_of_the_sanitizers_are_forwarded_too() {
+        let local = ["ASAN_OPTIONS", "ASAN_SYMBOLIZER_PATH", "UBSAN_OPTIONS"].map(str::to_owned);
+        let entries = EnvironmentLine::parse_from(["mpirun"]).args.entries(local.into_iter());
+        assert_eq!(entries, ["ASAN_OPTIONS", "UBSAN_OPTIONS"]);
     }
 
     #[test]
