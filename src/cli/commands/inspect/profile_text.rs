@@ -16,6 +16,8 @@ pub const WAITING: &str = "[waiting]";
 const UNKNOWN: &str = "[no stack]";
 /// The tables shorten longer names, as those of templates are.
 const MAX_NAME_CHARS: usize = 100;
+/// The least share for which an inlined function is listed.
+const MIN_INLINED_PERCENT: u64 = 3;
 /// With less CPU time, a profile has too few samples for exact shares.
 const MIN_RELIABLE_US: u64 = 200_000;
 
@@ -54,26 +56,44 @@ fn functions(profile: &ProfileView, running: &[&ProfileStackView], rows: usize) 
             *inclusive.entry(name).or_default() += stack.microseconds;
         }
     }
-    let own = ranking(running, |stack| {
-        let mut frames = profile.frames_of(stack);
-        let python = frames.clone().find(|frame| frame.is_python());
-        Some(
-            python
-                .or_else(|| frames.find(|it| !it.is_inlined()))
-                .map_or(UNKNOWN.to_owned(), function_name),
-        )
-    });
+    let own = ranking(running, |stack| Some(charged_function(profile, stack)));
+    if own.is_empty() {
+        return String::new();
+    }
     let whole = total(running);
-    let with_total = |(name, own_us): (String, u64)| {
+    let mut text = "\n  SELF   TOTAL  FUNCTION\n".to_owned();
+    let inlined = ranking(running, |stack| {
+        Some((charged_function(profile, stack), inlined_callee(profile, stack)?))
+    });
+    for (name, own_us) in own.into_iter().take(rows) {
         let total_us = inclusive.get(&name).copied().unwrap_or(own_us);
-        (format!("{}  {name}", share(total_us, whole)), own_us)
-    };
-    table(
-        "  SELF   TOTAL  FUNCTION",
-        &own.into_iter().map(with_total).collect::<Vec<_>>(),
-        whole,
-        rows,
-    )
+        let shares = format!("{}  {}", share(own_us, whole), share(total_us, whole));
+        text += &format!("{shares}  {}\n", one_line(&name));
+        for ((_, callee), callee_us) in inlined.iter().filter(|((caller, _), _)| *caller == name) {
+            if *callee_us >= whole / 100 * MIN_INLINED_PERCENT {
+                let callee_share = share(*callee_us, whole);
+                text += &format!("{:17}{callee_share} inlined from {}\n", "", one_line(callee));
+            }
+        }
+    }
+    text
+}
+
+fn charged_function(profile: &ProfileView, stack: &ProfileStackView) -> String {
+    let mut frames = profile.frames_of(stack);
+    let python = frames.clone().find(|frame| frame.is_python());
+    let frame = python.or_else(|| frames.find(|frame| !frame.is_inlined()));
+    frame.map_or(UNKNOWN.to_owned(), function_name)
+}
+
+/// The inlined function that the charged one has called. Another compiler might not have inlined
+/// it, so its profile would list it.
+fn inlined_callee(profile: &ProfileView, stack: &ProfileStackView) -> Option<String> {
+    let frames = profile.frames_of(stack);
+    if frames.clone().any(|frame| frame.is_python()) {
+        return None;
+    }
+    frames.take_while(|frame| frame.is_inlined()).last().map(function_name)
 }
 
 /// The line that a sample has interrupted. If its function has no lines, that of a caller would
@@ -127,11 +147,11 @@ fn total(stacks: &[&ProfileStackView]) -> u64 {
 }
 
 /// Sums the time by a label, and returns the largest sum first.
-fn ranking(
+fn ranking<Label: Ord>(
     stacks: &[&ProfileStackView],
-    label: impl Fn(&ProfileStackView) -> Option<String>,
-) -> Vec<(String, u64)> {
-    let mut sums: BTreeMap<String, u64> = BTreeMap::new();
+    label: impl Fn(&ProfileStackView) -> Option<Label>,
+) -> Vec<(Label, u64)> {
+    let mut sums: BTreeMap<Label, u64> = BTreeMap::new();
     for stack in stacks {
         if let Some(label) = label(stack) {
             *sums.entry(label).or_default() += stack.microseconds;
@@ -174,4 +194,32 @@ pub fn folded_text(stacks: &FoldedStacks) -> String {
         format!("{} {microseconds}\n", names.join(";"))
     };
     stacks.iter().map(line).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn inlined_code_is_charged_to_its_function_and_listed_below_it() {
+        let frames = [("compare", "inlined"), ("sort", "inlined"), ("main", "compiled")];
+        let frames = frames.map(|(function, kind)| StackFrameView {
+            function: function.to_owned(),
+            file: None,
+            line: None,
+            kind: kind.to_owned(),
+        });
+        let stacks = [(vec![0, 1, 2], 500), (vec![1, 2], 200), (vec![0, 2], 10), (vec![2], 290)];
+        let stacks = stacks.map(|(frames, milliseconds)| ProfileStackView {
+            function: "alice/sort".to_owned(),
+            frames,
+            waiting: false,
+            microseconds: milliseconds * 1000,
+        });
+        let profile =
+            ProfileView { frames: frames.into(), stacks: stacks.into(), ..ProfileView::default() };
+        let text = render(&profile, 10);
+        let rows: Vec<_> = text.lines().skip(3).map(str::trim).collect();
+        assert_eq!(rows, ["100.0%  100.0%  main", "70.0% inlined from sort"]);
+    }
 }
