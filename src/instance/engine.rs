@@ -11,7 +11,7 @@ use wasmtime::{
 };
 
 use super::address_space::AddressLayout;
-use super::inspection::capture::MAX_FRAMES;
+use super::inspection::stack::MAX_FRAMES;
 use super::memory::stack_cache::StackCache;
 
 /// The host page size that the warm pool requires, in bytes.

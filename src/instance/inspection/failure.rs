@@ -5,9 +5,10 @@ use faasm_wire::inspection::FAILED;
 use wasmtime::{AsContextMut, Error, StoreContextMut, WasmBacktrace};
 
 use super::call::ThreadStack;
-use super::capture::{CapturedStack, with_python};
+use super::capture;
 use super::report;
-use crate::state::InstanceState;
+use super::stack::with_python;
+use crate::InstanceState;
 use crate::termination::{GuestStop, ThreadExit, TrapLocation};
 
 /// Returns the error with its location. The stack goes to the log unless the guest has merely
@@ -24,7 +25,7 @@ pub fn record_stack(mut store: StoreContextMut<'_, InstanceState>, error: Error)
         None if error.is::<ThreadExit>() => return error,
         None => (String::new(), true),
     };
-    let stack = CapturedStack::with_frames(store.as_context_mut(), trace.frames());
+    let stack = capture::stack_with_frames(store.as_context_mut(), trace.frames());
     let compiled = stack.compiled_frames();
     let thread = store.data().thread_id();
     let text = is_logged.then(|| report::failure(thread, &compiled, &stack.python));

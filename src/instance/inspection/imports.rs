@@ -2,7 +2,8 @@
 
 use wasmtime::{AsContextMut, Linker, Result, WasmBacktrace};
 
-use super::capture::{self, CompiledFrame};
+use super::capture;
+use super::stack::CompiledFrame;
 use super::symbols;
 use crate::host::{guest, imports};
 use crate::state::{Guest, InstanceState};

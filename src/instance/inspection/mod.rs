@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `call` | the requests for one call, and their answers |
 //! | `thread` | when a thread answers, or takes a sample |
-//! | `capture`, `python` | reading a thread's compiled frames and its Python frames |
+//! | `capture`, `python`, `stack` | reading a thread's compiled frames and its Python frames, and the result |
 //! | `symbols`, `names` | the functions, files and lines of frames |
 //! | `failure` | the stack of a trap |
 //! | `report` | stacks as text, for errors and logs |
@@ -27,5 +27,6 @@ mod profile_symbols;
 mod python;
 pub(crate) mod report;
 pub(crate) mod sample_timer;
+pub(crate) mod stack;
 pub(crate) mod symbols;
 pub(crate) mod thread;

@@ -8,9 +8,16 @@ const MAX_CHARS: usize = 400;
 const RUST_HASH_DIGITS: usize = 16;
 /// The demangler recurses, and runs on a guest's stack.
 const MAX_NESTING: u32 = 48;
+/// Clang renames `main` according to its parameters.
+const MAIN_SYMBOLS: [&str; 2] = ["__original_main", "__main_argc_argv"];
+/// The libc's prefix for the names of its imports.
+const WASI_IMPORT_PREFIX: &str = "__imported_wasi_snapshot_preview1_";
 
 pub fn readable_name(symbol: &str) -> String {
-    let symbol = printable(symbol);
+    if MAIN_SYMBOLS.contains(&symbol) {
+        return "main".to_owned();
+    }
+    let symbol = printable(symbol.strip_prefix(WASI_IMPORT_PREFIX).unwrap_or(symbol));
     rust_name(&symbol)
         .or_else(|| cpp_name(&symbol))
         .or_else(|| fortran_name(&symbol))
@@ -100,6 +107,8 @@ mod tests {
     fn symbols_become_the_names_of_their_language() {
         for (symbol, name) in [
             ("main", "main"),
+            ("__original_main", "main"),
+            ("__imported_wasi_snapshot_preview1_fd_read", "fd_read"),
             ("_ZN4grid4stepEPdi", "grid::step(double*, int)"),
             ("grid::step(double*, int)", "grid::step(double*, int)"),
             ("_ZN4core3cmp3max17h0123456789abcdefE", "core::cmp::max"),

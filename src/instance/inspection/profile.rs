@@ -9,9 +9,9 @@ use faasm_wire::inspection::{NodeProfile, StackFrame};
 use parking_lot::Mutex;
 use wasmtime::Module;
 
-use super::capture::CapturedStack;
 use super::profile_symbols::{self, ProfileSymbols};
 use super::sample_timer;
+use super::stack::CapturedStack;
 use super::symbols::CodeObject;
 use crate::cpu_clock::monotonic_ns;
 

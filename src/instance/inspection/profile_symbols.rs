@@ -7,8 +7,8 @@ use faasm_wire::inspection::{
 };
 use wasmtime::ModuleFunction;
 
-use super::capture::with_python;
 use super::profile::{CodePosition, SampleKey};
+use super::stack::with_python;
 use super::symbols::{self, CodeObject};
 
 /// Stands for the time that a call spends outside its own code, as while it is instantiated.

@@ -8,8 +8,8 @@ use std::ops::Range;
 
 use faasm_wire::inspection::{StackFrame, StackFrameKind};
 
-use super::capture::MAX_FRAMES;
 use super::names;
+use super::stack::MAX_FRAMES;
 
 const COOKIE: &[u8] = b"xdebugpy";
 /// The major and minor version, as in `PY_VERSION_HEX`.

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use faasm_wire::inspection::{StackFrame, StackFrameKind};
 
 use super::call::ThreadStack;
-use super::capture::MAX_FRAMES;
+use super::stack::MAX_FRAMES;
 
 /// The innermost frames that an error names, and the length to which it shortens each function.
 const ERROR_FRAMES: usize = 5;

@@ -7,12 +7,13 @@ use std::time::Duration;
 use wasmtime::{AsContextMut, CallHook, StoreContextMut};
 
 use super::call::ThreadStack;
-use super::capture::CapturedStack;
+use super::capture;
 use super::profile::{SampleKind, StackSample};
 use super::sample_timer::{self, StackWalkWindow};
+use super::stack::CapturedStack;
 use crate::activity::WaitKind;
 use crate::cpu_clock::monotonic_ns;
-use crate::state::{Guest, InstanceState};
+use crate::{Guest, InstanceState};
 
 /// A thread takes a sample for each such amount of time that it has waited.
 const WAIT_PERIOD_NS: u64 = 10_000_000;
@@ -68,7 +69,7 @@ impl WaitingGuest for StoreContextMut<'_, InstanceState> {
     }
 
     fn capture(&mut self) -> CapturedStack {
-        CapturedStack::capture(self.as_context_mut())
+        capture::current_stack(self.as_context_mut())
     }
 }
 
@@ -78,7 +79,7 @@ impl WaitingGuest for Guest<'_> {
     }
 
     fn capture(&mut self) -> CapturedStack {
-        CapturedStack::capture(self.as_context_mut())
+        capture::current_stack(self.as_context_mut())
     }
 }
 
@@ -103,7 +104,7 @@ pub fn on_transition(
 fn inspect(store: &mut StoreContextMut<'_, InstanceState>, transition: CallHook) {
     let is_in_host_call = matches!(transition, CallHook::CallingHost | CallHook::ReturningFromHost);
     if is_in_host_call && must_answer(store.data_mut()) {
-        let stack = CapturedStack::capture(store.as_context_mut());
+        let stack = capture::current_stack(store.as_context_mut());
         answer(store.data(), &stack);
     }
     // The wait was dropped with its call.
@@ -118,7 +119,7 @@ fn inspect(store: &mut StoreContextMut<'_, InstanceState>, transition: CallHook)
     if profiles.is_empty() {
         return;
     }
-    let stack = CapturedStack::capture(store.as_context_mut());
+    let stack = capture::current_stack(store.as_context_mut());
     let state = store.data();
     let sample = StackSample {
         function: &state.call.key,

@@ -7,7 +7,7 @@ use faasm_types::errno::{CallError, Errno};
 use wasmtime::{AsContextMut, Linker, Result};
 
 use crate::host::{calls, guest, heap, imports};
-use crate::inspection::capture::CapturedStack;
+use crate::inspection::capture;
 use crate::termination::abort_call;
 use crate::{ChainTarget, Guest, InstanceState};
 
@@ -114,7 +114,7 @@ async fn await_output(caller: &mut Guest<'_>, call: u32, output: u32, len: u32) 
 
 /// Writes `depth` frames of the guest's stack to the log, or all frames if `depth` is not positive.
 fn backtrace(mut caller: Guest<'_>, depth: i32) -> Result<()> {
-    let stack = CapturedStack::capture(caller.as_context_mut());
+    let stack = capture::current_stack(caller.as_context_mut());
     let max_frames = usize::try_from(depth).ok().filter(|depth| *depth > 0).unwrap_or(usize::MAX);
     let mut text = String::new();
     for (n, frame) in stack.compiled.iter().take(max_frames).enumerate() {
