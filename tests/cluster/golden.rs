@@ -64,6 +64,8 @@ const CODECS: &[(&str, Codec)] = &codecs![
     wire::gc::FreedSpace,
     wire::gc::GcRequest,
     wire::gc::UseReport,
+    wire::inspection::NodeProfile,
+    wire::inspection::NodeStacks,
     wire::net::links::LinkMeasurement,
     wire::net::links::LinkRequest,
     wire::net::links::StripeHead,
