@@ -58,6 +58,8 @@ pub fn installed_blas(cache: &Path) -> Option<PathBuf> {
 pub struct BuildContext {
     pub request: Request,
     pub toolchain: Toolchain,
+    /// Clang's resource directory for users' sources.
+    pub resources: Option<PathBuf>,
     /// The Fortran compiler, if there are Fortran sources.
     pub fortran: Option<FortranToolchain>,
     /// The `sdk/c` directory.
@@ -96,6 +98,7 @@ impl BuildContext {
         // This directory has `ISO_Fortran_binding.h`, of which clang has an incompatible copy.
         let fortran = installed_compiler(&self.cache).map(|it| it.join("include"));
         self.clang(threaded, exceptions)
+            .args(self.resources.iter().map(|directory| joined("-resource-dir=", directory)))
             .args(fortran.map(|directory| joined("-isystem", directory)))
             .args(installed_blas(&self.cache).map(|it| joined("-idirafter", it.join("include"))))
             .args_if(!request.strict_standard, &["-Dunix=1"])

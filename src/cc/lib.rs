@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `args` | Parsing the command line |
 //! | `toolchain`, `flags` | Finding clang and a libc, and the options that they need |
+//! | `builtin_headers` | Hiding clang's headers for other processors |
 //! | `plan` | The steps of a build, their execution and `-###` |
 //! | `compile` | Compiling one source |
 //! | `fortran` | Compiling Fortran, and its libraries |
@@ -29,6 +30,7 @@
 
 mod args;
 mod blas;
+mod builtin_headers;
 mod common_symbols;
 mod compile;
 mod diagnostics;
@@ -126,6 +128,7 @@ fn build(mut request: Request, sdk: PathBuf, cache: PathBuf) -> CcResult<()> {
     };
     let mut context = BuildContext {
         request,
+        resources: builtin_headers::resource_directory(&toolchain, &cache)?,
         toolchain,
         fortran,
         sdk,

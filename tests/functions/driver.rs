@@ -75,6 +75,23 @@ fn a_dry_run_prints_the_commands_and_creates_nothing() {
 }
 
 #[test]
+fn only_headers_that_work_are_found() {
+    let mut source = String::new();
+    for header in "arm_neon arm_sve arm_acle cpuid altivec intrin riscv_vector lsxintrin".split(' ')
+    {
+        source += &format!("#if __has_include(<{header}.h>)\n#error {header}\n#endif\n");
+    }
+    let working = "float immintrin iso646 limits mm_malloc stdalign stdarg stdbool stddef stdint \
+                   unwind wasm_simd128";
+    source.extend(working.split(' ').map(|header| format!("#include <{header}.h>\n")));
+    let build = Build::with(&[("a.c", &source), ("a.cpp", &source)]);
+    assert_eq!(build.shell("cc -c a.c"), "");
+    if has_full_toolchain() {
+        assert_eq!(build.shell("cc -c a.cpp"), "");
+    }
+}
+
+#[test]
 fn an_ignored_option_is_named_if_its_effect_would_be_missed() {
     let build = Build::with(&[("main.c", "int main(void) { return 0; }")]);
     for option in ["-pg", "-fopenacc", "-fanalyzer", "-fprofile-use", "--coverage"] {
