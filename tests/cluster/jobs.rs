@@ -302,6 +302,19 @@ fn a_deadlocked_job_times_out_and_reports_where_its_ranks_are_blocked() {
     wait_until_idle(&cluster, 2);
 }
 
+#[test]
+fn several_ranks_of_a_program_without_mpi_cause_a_warning() {
+    let cluster = Processes::up(1);
+    let warns = |ranks: &str, name: &str| {
+        let output = mpirun(&cluster, &["-n", ranks, guest(name).to_str().expect("a path")]);
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stderr).contains("calls no MPI function")
+    };
+    assert!(warns("2", "args"));
+    assert!(!warns("1", "args"));
+    assert!(!warns("2", "mpi/env_files"));
+}
+
 /// Environment variables, the files of all ranks, and invalid options.
 #[test]
 fn mpirun_behaves_like_other_launchers() {

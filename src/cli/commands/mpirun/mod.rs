@@ -7,6 +7,7 @@
 //! | `environment` | The variables that the ranks receive |
 //! | `mpiexec` | What the SDK's `mpirun` adds |
 //! | `hosts`, `program` | Host lists, and the function that the program's name refers to |
+//! | `serial_program` | The warning for a program without MPI |
 //! | `bundle`, `input_files`, `lazy_upload`, `stdin` | The job's input |
 //! | `output_bundle`, `job_output`, `retrieve` | The files that the ranks wrote |
 //! | `workdir`, `live_sync`, `local_files` | The working directory, during and after the job |
@@ -30,6 +31,7 @@ mod placement;
 mod policy;
 mod program;
 mod retrieve;
+mod serial_program;
 mod signals;
 mod stdin;
 mod stdin_replay;
@@ -60,6 +62,7 @@ use self::environment::RankEnvironmentArgs;
 use self::live_sync::WorkdirSync;
 use self::placement::{AvailableNode, JobPlacement};
 use self::policy::{RankPlacementArgs, RankPolicy};
+use self::program::JobProgram;
 use self::retrieve::FileRetrieval;
 use self::signals::TerminationSignal;
 use self::stdin::{MpirunStdin, StdinRemainder};
@@ -324,8 +327,11 @@ fn run_job(globals: &GlobalArgs, args: &MpirunArgs) -> CliResult<u8> {
     let client = ClusterClient::find(globals)?;
     let client = Arc::new(if args.has_checkpoints() { client.with_all_nodes() } else { client });
     let stdin = MpirunStdin::open(args.stdin.as_deref())?;
-    let function = program::function(&client, program)?;
+    let JobProgram { function, serial_warning } = program::resolve(&client, program)?;
     let placement = place(&client, &function, &policy, ranks, &listed)?;
+    if placement.ranks > 1 {
+        warn(serial_warning.as_slice());
+    }
     let mut named = args.files.clone();
     if args.mpiexec {
         named.extend(mpiexec::named_paths(program_args));

@@ -8,6 +8,7 @@ use std::str::FromStr;
 use faasm_api::calls::FunctionView;
 use faasm_types::id::FunctionKey;
 
+use super::serial_program;
 use crate::GlobalArgs;
 use crate::client::ClusterClient;
 use crate::exit::{CliError, CliResult, file_error};
@@ -80,9 +81,16 @@ fn lookup_failure(program: &str, error: &CliError) -> String {
     format!("{}; looking it up as a function also failed: {error}", not_found_error(program))
 }
 
+/// The function that a job runs.
+pub struct JobProgram {
+    pub function: FunctionKey,
+    /// The warning for several ranks, if it is a local module without MPI.
+    pub serial_warning: Option<String>,
+}
+
 /// Returns the function that `program` names. An existing file is a module, a source file or a
 /// Python script; anything else must be `USER/NAME` or `NAME`.
-pub fn function(client: &ClusterClient, program: &str) -> CliResult<FunctionKey> {
+pub fn resolve(client: &ClusterClient, program: &str) -> CliResult<JobProgram> {
     let path = Path::new(program);
     if path.is_file() {
         return register(client, path);
@@ -94,7 +102,7 @@ pub fn function(client: &ClusterClient, program: &str) -> CliResult<FunctionKey>
             .function(&key)
             .map_err(|error| CliError { message: lookup_failure(program, &error), ..error })?;
     }
-    Ok(key)
+    Ok(JobProgram { function: key, serial_warning: None })
 }
 
 fn not_found_error(program: &str) -> CliError {
@@ -112,7 +120,7 @@ fn not_found_error(program: &str) -> CliError {
     CliError::usage(message)
 }
 
-fn register(client: &ClusterClient, path: &Path) -> CliResult<FunctionKey> {
+fn register(client: &ClusterClient, path: &Path) -> CliResult<JobProgram> {
     let (module, name) = if python::is_script(path) {
         let script = std::path::absolute(path).map_err(file_error(path))?;
         let root = script.parent().unwrap_or(&script);
@@ -141,7 +149,12 @@ fn register(client: &ClusterClient, path: &Path) -> CliResult<FunctionKey> {
         let request = UploadRequest { keep_settings: true, ..UploadRequest::for_mpi_program() };
         request.send(client, &key, &module)?;
     }
-    Ok(key)
+    // A package with layers is a Python program, whose interpreter says nothing about its script.
+    let serial_warning = match package.layers[..] {
+        [] => serial_program::warning(&path.to_string_lossy(), &module),
+        _ => None,
+    };
+    Ok(JobProgram { function: key, serial_warning })
 }
 
 #[cfg(test)]
