@@ -235,6 +235,7 @@ impl<'a> LinkStep<'a> {
             toolchain.exception_libraries(threaded).filter(|_| self.mode.exceptions);
         if self.mode.exceptions {
             self.add([format!("-Wl,--wrap={}", toolchain.main_symbol())]);
+            self.add(["-Wl,--undefined=__cxa_throw,--wrap=__cxa_throw"]);
             match &exception_libraries {
                 Some(directory) => self.add([joined("-L", directory)]),
                 None => self.add(throwing_functions().map(|name| format!("-Wl,--wrap={name}"))),

@@ -4,9 +4,40 @@
 #include <exception>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <typeinfo>
 
+extern "C" {
+#include "stack_imports.h"
+}
+
 namespace {
+
+// A catch runs after the stack is gone, so the stack must be recorded at each throw. That is slow, and therefore optional.
+const char RECORDS_THROWS[] = "FAASM_THROW_STACKS";
+constexpr uint32_t MAX_THROW_FRAMES = 32;
+
+thread_local uint64_t throw_frames[MAX_THROW_FRAMES];
+thread_local int32_t throw_depth;
+
+void print_last_throw()
+{
+    if (throw_depth == 0) {
+        fprintf(stderr, "faasm: to see where it was thrown, set %s=1 in the program's environment\n", RECORDS_THROWS);
+        return;
+    }
+    fputs("faasm: stack of the last throw, innermost first:\n", stderr);
+    int number = 0;
+    // The first frame is that of the wrapper.
+    for (int32_t index = 1; index < throw_depth; index++) {
+        char text[4096];
+        const int32_t length = host_frame_describe(throw_frames[index], text, sizeof text - 1);
+        text[length] = '\0';
+        char *rest = nullptr;
+        for (char *line = strtok_r(text, "\n", &rest); line != nullptr; line = strtok_r(nullptr, "\n", &rest))
+            fprintf(stderr, "  #%d %s\n", number++, line);
+    }
+}
 
 void print_what()
 {
@@ -30,12 +61,23 @@ void print_what()
     fprintf(stderr, "terminate called after throwing an instance of '%s'\n",
             plain != nullptr ? plain : type->name());
     print_what();
+    print_last_throw();
     abort();
 }
 
 // Before the program's own constructors, which may set another.
 __attribute__((constructor(101))) void handle() { std::set_terminate(end); }
 
+}
+
+extern "C" [[noreturn]] void __real___cxa_throw(void *object, std::type_info *type, void *(*destroy)(void *));
+
+// A program may have its own wrapper.
+extern "C" __attribute__((weak)) void __wrap___cxa_throw(void *object, std::type_info *type, void *(*destroy)(void *))
+{
+    if (getenv(RECORDS_THROWS) != nullptr)
+        throw_depth = host_stack_capture(throw_frames, MAX_THROW_FRAMES);
+    __real___cxa_throw(object, type, destroy);
 }
 
 extern "C" int program_main(void) __asm__("__real_" MAIN);

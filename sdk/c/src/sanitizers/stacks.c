@@ -2,13 +2,8 @@
 #define _GNU_SOURCE
 #include <string.h>
 
-#include "../imports.h"
+#include "../stack_imports.h"
 #include "common.h"
-
-// Writes opaque ids of the calling thread's frames, innermost first, and returns their number.
-FAASM_IMPORT("stack_capture") int32_t host_stack_capture(uint64_t *frames, uint32_t max);
-// Writes a line for a frame and for each function that is inlined into it, and returns the length of the text.
-FAASM_IMPORT("frame_describe") int32_t host_frame_describe(uint64_t frame, char *text, uint32_t capacity);
 
 // The runtime has at most this many frames at the top of a stack.
 #define RUNTIME_FRAMES 8
