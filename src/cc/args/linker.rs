@@ -33,6 +33,9 @@ const WITH_VALUE: &str = "\
 const FORTRAN_LIBRARIES: &str =
     "gfortran FortranRuntime FortranDecimal mpifort mpichfort mpi_mpifh mpi_usempi*";
 
+const STACK_ALIGNMENT: u32 = 16;
+const MAX_UNUSED_STACK: u32 = 64 << 10;
+
 /// The option whose value is expected next. It may come in a later `-Wl,` argument.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub enum PendingValue {
@@ -54,7 +57,7 @@ pub fn parse(request: &mut Request, pending: PendingValue, arg: &OsStr) -> Pendi
     match (pending, &*text) {
         (PendingValue::Elf, _) => request.elf_options.push(text.into_owned()),
         (PendingValue::Keyword, _) if text.starts_with("stack-size=") => {
-            request.link_args.extend([linker("-z".as_ref()), linker(arg)]);
+            request.link_args.extend([linker("-z".as_ref()), stack_size(&text)]);
         }
         (PendingValue::Keyword, _) => request.elf_options.extend(["-z".into(), text.into_owned()]),
         (PendingValue::Library, _) => add_library(request, arg),
@@ -71,7 +74,7 @@ pub fn parse(request: &mut Request, pending: PendingValue, arg: &OsStr) -> Pendi
             request.omits_null_checks = true;
             request.link_args.push(linker(arg));
         }
-        _ if text.starts_with("-zstack-size=") => request.link_args.push(linker(arg)),
+        _ if text.starts_with("-zstack-size=") => request.link_args.push(stack_size(&text)),
         _ if is_in(ELF_WITH_VALUE, &text) => {
             request.elf_options.push(text.into_owned());
             return PendingValue::Elf;
@@ -94,6 +97,20 @@ pub fn parse(request: &mut Request, pending: PendingValue, arg: &OsStr) -> Pendi
         _ => request.link_args.push(LinkArg::File(arg.into())),
     }
     PendingValue::None
+}
+
+/// Enlarges a requested stack by what the null checks leave unused: an eighth of the result, up to
+/// 64 KiB. An invalid size is left for the linker to report.
+fn stack_size(option: &str) -> LinkArg {
+    let padded = option.split_once('=').and_then(|(name, value)| {
+        let size = match value.strip_prefix("0x") {
+            Some(digits) => u32::from_str_radix(digits, 16).ok()?,
+            None => value.parse().ok()?,
+        };
+        let padding = size.div_ceil(7).next_multiple_of(STACK_ALIGNMENT).min(MAX_UNUSED_STACK);
+        Some(format!("{name}={}", size.checked_add(padding)?))
+    });
+    LinkArg::Linker(padded.as_deref().unwrap_or(option).into())
 }
 
 /// Adds the library that `-l` names.

@@ -52,7 +52,7 @@ fn linker_options_are_separated_into_those_of_wasm_ld_and_of_elf_linkers() {
         linker("-Map"),
         linker("c"),
         linker("-z"),
-        linker("stack-size=8"),
+        linker("stack-size=24"),
     ];
     assert_eq!(request.link_args, expected);
 }
