@@ -1,6 +1,7 @@
 //! Reads the samples of a profile while its calls run, and writes the result.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -8,16 +9,20 @@ use std::time::Duration;
 use clap::Args;
 use faasm_api::profiles::{ProfileMerger, ProfileView};
 use faasm_types::id::FunctionKey;
+use parking_lot::Mutex;
 
 use super::{flame_graph, profile_text, warn_about_silent_nodes};
 use crate::client::{ClusterClient, InspectionTarget};
 use crate::exit::{CliError, CliResult, ExitCodes, file_error};
+use crate::local::interrupt::InterruptSignal;
 use crate::out;
 
 pub const DEFAULT_PREFIX: &str = "faasm-profile";
 pub const DEFAULT_ROWS: usize = 15;
 /// Well within the lease of a profile on the nodes.
 const READ_INTERVAL: Duration = Duration::from_secs(5);
+/// The exit code that a shell reports after Ctrl-C.
+const INTERRUPTED: i32 = 128 + libc::SIGINT;
 
 /// The option of the commands that run a function.
 #[derive(Debug, Clone, Default, Args)]
@@ -28,6 +33,14 @@ pub struct ProfileFlag {
     pub profile: Option<PathBuf>,
 }
 
+/// What a command does at Ctrl-C.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OnInterrupt {
+    Exit,
+    /// It cancels its call itself, and then returns.
+    Return,
+}
+
 impl ProfileFlag {
     /// Calls `run` with the trace id that it must give its call, if that is to be profiled. The
     /// profile is also reported if the call fails.
@@ -35,6 +48,7 @@ impl ProfileFlag {
         &self,
         client: &ClusterClient,
         (function, actor): (&FunctionKey, Option<&str>),
+        on_interrupt: OnInterrupt,
         run: impl FnOnce(Option<u128>) -> CliResult<T>,
     ) -> CliResult<T> {
         let Some(prefix) = &self.profile else { return run(None) };
@@ -44,17 +58,44 @@ impl ProfileFlag {
             None => InspectionTarget::Trace(function.clone(), trace),
         };
         let recording = ProfileRecording::start(client, target, prefix)?;
-        let result = run(Some(trace));
-        let profile = recording.finish();
-        if result.is_ok() || !profile.stacks.is_empty() {
-            out::stderr(profile_text::render(&profile, DEFAULT_ROWS).as_bytes());
+        let recording = Arc::new(Mutex::new(Some(recording)));
+        if on_interrupt == OnInterrupt::Exit {
+            report_at_interrupt(recording.clone(), prefix.clone())?;
         }
-        match (write_files(&profile, prefix), result) {
+        let result = run(Some(trace));
+        let recording =
+            recording.lock().take().expect("an interrupt keeps the lock until it exits");
+        match (report(recording, prefix, result.is_ok()), result) {
             (Err(error), Ok(_)) => Err(error),
             (Err(error), Err(failure)) => Err(failure.with_note(&error.message)),
             (Ok(()), result) => result,
         }
     }
+}
+
+fn report(recording: ProfileRecording, prefix: &Path, has_run: bool) -> CliResult<()> {
+    let profile = recording.finish();
+    if has_run || !profile.stacks.is_empty() {
+        out::stderr(profile_text::render(&profile, DEFAULT_ROWS).as_bytes());
+    }
+    write_files(&profile, prefix)
+}
+
+/// Makes SIGINT and SIGTERM report the samples so far before they end the process.
+fn report_at_interrupt(
+    recording: Arc<Mutex<Option<ProfileRecording>>>,
+    prefix: PathBuf,
+) -> CliResult<()> {
+    let interrupt = InterruptSignal::watch()?;
+    std::thread::spawn(move || {
+        while !interrupt.wait(READ_INTERVAL) {}
+        let mut recording = recording.lock();
+        if let Some(Err(error)) = recording.take().map(|it| report(it, &prefix, true)) {
+            out::note(format_args!("faasm: error: {error}"));
+        }
+        std::process::exit(INTERRUPTED);
+    });
+    Ok(())
 }
 
 pub struct ProfileRecording {

@@ -18,7 +18,7 @@ use faasm_wire::calls::cpus::Cpus;
 use faasm_wire::function::PlacementPolicy;
 
 use crate::client::{CallReply, ClusterClient, InvokeOptions};
-use crate::commands::inspect::recording::ProfileFlag;
+use crate::commands::inspect::recording::{OnInterrupt, ProfileFlag};
 use crate::commands::inspect::stack;
 use crate::exit::{CliError, CliResult, ExitCodes};
 use crate::function::request::FunctionName;
@@ -156,17 +156,18 @@ pub fn call(
     let default = view.as_ref().map_or(MAX_DEADLINE, |view| default_deadline(&view.limits));
     let deadline = args.timeout.unwrap_or(default);
     let actor_mode = view.and_then(|view| view.actor);
-    let result = args.profile.around(client, (function, options.actor), |trace| {
-        let options = InvokeOptions { actor_mode, trace, ..options.clone() };
-        let shows_log = !args.quiet && !json;
-        send_and_print(
-            client,
-            function,
-            &options,
-            (&input, deadline),
-            CallDisplay { shows_log, json },
-        )
-    });
+    let result =
+        args.profile.around(client, (function, options.actor), OnInterrupt::Exit, |trace| {
+            let options = InvokeOptions { actor_mode, trace, ..options.clone() };
+            let shows_log = !args.quiet && !json;
+            send_and_print(
+                client,
+                function,
+                &options,
+                (&input, deadline),
+                CallDisplay { shows_log, json },
+            )
+        });
     if let Err(CliError { response: Some(error), .. }) = &result
         && let Some(call) = error.call.as_ref().filter(|_| stack::has_reached_limit(error))
         && !args.quiet

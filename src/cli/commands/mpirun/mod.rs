@@ -70,7 +70,7 @@ use self::stdin_replay::StdinReplay;
 use self::workdir::JobWorkdir;
 use crate::client::follow::{self, PrintOutcome};
 use crate::client::{CallStream, ClusterClient, MpiOptions};
-use crate::commands::inspect::recording::ProfileFlag;
+use crate::commands::inspect::recording::{OnInterrupt, ProfileFlag};
 use crate::commands::inspect::stack;
 use crate::exit::{CliError, CliResult, file_error};
 use crate::function::flags::thread_count_parser;
@@ -346,7 +346,7 @@ fn run_job(globals: &GlobalArgs, args: &MpirunArgs) -> CliResult<u8> {
     let input =
         bundle::pack_input(&args.variables(&policy), (&paths, &mut workdir), stdin.initial)?;
     drop(packing);
-    args.profile.around(&client.clone(), (&function, None), |trace| {
+    args.profile.around(&client.clone(), (&function, None), OnInterrupt::Return, |trace| {
         let options = MpiOptions {
             ranks: placement.ranks,
             map_by: placement.map_by,
