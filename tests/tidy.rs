@@ -36,6 +36,7 @@ const MAX_MEDIAN: usize = 200;
 const UNSAFE: &[&str] = &[
     "src/instance/cpu_clock.rs",
     "src/instance/deserialize.rs",
+    "src/instance/inspection/fault_site.rs",
     "src/instance/inspection/sample_timer.rs",
     "src/instance/memory/mapping.rs",
     "src/instance/memory/image.rs",

@@ -113,7 +113,7 @@ pub use task::{
     CallControl, CallDescription, CallHost, CallTask, ChainTarget, MemoryNeeds, TaskOutcome,
     TerminationReason,
 };
-pub use termination::GuestStop;
+pub use termination::{GuestStop, PeerFailure};
 pub use threads::GuestThread;
 
 /// The bytes of a limited address space that guests leave to the rest of the node.

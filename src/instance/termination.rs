@@ -37,6 +37,14 @@ pub fn abort_call(error: CallError) -> wasmtime::Error {
     wasmtime::Error::new(GuestStop::Fail(error))
 }
 
+/// The context of a [`GuestStop`] for a rank that only follows another's failure.
+#[derive(Debug, thiserror::Error)]
+#[error("another rank failed during {function}")]
+pub struct PeerFailure {
+    /// The MPI function that the rank had called.
+    pub function: &'static str,
+}
+
 /// Terminates one thread while the rest of its call continues.
 #[derive(Debug, thiserror::Error)]
 #[error("the thread exited")]

@@ -435,6 +435,7 @@ impl Drop for WasmInstance {
 fn new_store(module: &ReadyModule, state: InstanceState) -> Store<InstanceState> {
     let mut store = Store::new(module.module.engine(), state);
     store.limiter_async(|state| state);
+    inspection::fault_site::observe_faults(&mut store);
     let mut stacks = NativeStacks::default();
     let mut window = StackWalkWindow::default();
     store.call_hook(move |mut context, transition| {

@@ -1,6 +1,6 @@
 //! The stacks and profiles of running calls. Since protocol version 14.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use faasm_types::id::{CallId, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
@@ -146,6 +146,7 @@ impl FrameNumbering {
     /// Adds a stack whose item has `text_bytes` of other text. Returns `None` if it does not fit.
     pub fn add(&mut self, stack: &[StackFrame], text_bytes: usize) -> Option<Vec<u32>> {
         let new = stack.iter().filter(|frame| !self.numbers.contains_key(frame));
+        let new = new.collect::<HashSet<_>>().into_iter();
         let frame_bytes = new.map(|it| it.function.len() + it.file.len() + Self::ITEM_BYTES / 4);
         let bytes = frame_bytes.sum::<usize>() + 4 * stack.len() + text_bytes + Self::ITEM_BYTES;
         if self.bytes + bytes > Self::MAX_BYTES {

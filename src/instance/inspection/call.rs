@@ -10,6 +10,11 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::profile::ProfileSamples;
+use super::stack::memory_bytes;
+
+/// Once the stacks of a call's threads take this much memory, further ones keep only a few frames.
+const MAX_ANSWER_BYTES: usize = 4 << 20;
+const FRAMES_BEYOND_LIMIT: usize = 8;
 
 /// Where one thread is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,6 +50,7 @@ struct InspectionDetails {
 struct InspectionState {
     requesters: u32,
     answers: BTreeMap<u32, ThreadStack>,
+    answer_bytes: usize,
     /// Once the call is ending, its answers are its final stacks.
     is_ending: bool,
     has_ended: bool,
@@ -98,8 +104,15 @@ impl CallInspection {
         state.requesters > 0 || state.is_ending
     }
 
-    pub fn answer(&self, stack: ThreadStack) {
-        self.details().state.lock().answers.entry(stack.thread).or_insert(stack);
+    pub fn answer(&self, mut stack: ThreadStack) {
+        let mut state = self.details().state.lock();
+        if state.answer_bytes > MAX_ANSWER_BYTES {
+            stack.frames.truncate(FRAMES_BEYOND_LIMIT);
+            stack.frames.shrink_to_fit();
+        }
+        state.answer_bytes += memory_bytes(&stack.frames);
+        state.answers.entry(stack.thread).or_insert(stack);
+        drop(state);
         self.details().answered.notify_waiters();
     }
 
@@ -149,6 +162,7 @@ impl CallInspection {
     fn ask_again(&self, state: &mut InspectionState) {
         if !state.is_ending {
             state.answers.clear();
+            state.answer_bytes = 0;
             self.request.fetch_add(1, Release);
         }
     }

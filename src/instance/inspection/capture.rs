@@ -5,7 +5,7 @@ use faasm_wire::inspection::StackFrame;
 use wasmtime::{FrameInfo, StoreContextMut, WasmBacktrace};
 
 use super::python;
-use super::stack::{CapturedStack, CompiledFrame};
+use super::stack::{CapturedStack, CompiledFrame, within_limits};
 use super::symbols::CodeObject;
 use crate::InstanceState;
 use crate::host::guest;
@@ -22,7 +22,8 @@ pub fn stack_with_frames(
 ) -> CapturedStack {
     let objects = code_objects(&store);
     let compiled = frames.iter().map(|frame| CompiledFrame::new(frame, &objects)).collect();
-    CapturedStack { objects, compiled, python: python_frames(&mut store).unwrap_or_default() }
+    let python = within_limits(python_frames(&mut store).into_iter().flatten());
+    CapturedStack { objects, compiled, python }
 }
 
 /// Returns nothing while the program is being instantiated.

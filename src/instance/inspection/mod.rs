@@ -11,7 +11,7 @@
 //! | `thread` | when a thread answers, or takes a sample |
 //! | `capture`, `python`, `stack` | reading a thread's compiled frames and its Python frames, and the result |
 //! | `symbols`, `names` | the functions, files and lines of frames |
-//! | `failure` | the stack of a trap |
+//! | `failure`, `fault_site` | the stack of a trap, and its instruction |
 //! | `report` | stacks as text, for errors and logs |
 //! | `sample_timer` | interrupting a worker, to learn which instruction it executes |
 //! | `profile`, `profile_symbols` | counting samples, and naming their frames |
@@ -20,6 +20,7 @@
 pub(crate) mod call;
 pub(crate) mod capture;
 pub(crate) mod failure;
+pub(crate) mod fault_site;
 pub(crate) mod imports;
 mod names;
 pub(crate) mod profile;

@@ -17,6 +17,8 @@ pub fn readable_name(symbol: &str) -> String {
     if MAIN_SYMBOLS.contains(&symbol) {
         return "main".to_owned();
     }
+    // Link-time optimization appends this to the names of local functions.
+    let symbol = symbol.split_once(".llvm.").map_or(symbol, |(name, _)| name);
     let symbol = printable(symbol.strip_prefix(WASI_IMPORT_PREFIX).unwrap_or(symbol));
     rust_name(&symbol)
         .or_else(|| cpp_name(&symbol))
@@ -108,6 +110,7 @@ mod tests {
         for (symbol, name) in [
             ("main", "main"),
             ("__original_main", "main"),
+            ("list_sort.llvm.1310", "list_sort"),
             ("__imported_wasi_snapshot_preview1_fd_read", "fd_read"),
             ("_ZN4grid4stepEPdi", "grid::step(double*, int)"),
             ("grid::step(double*, int)", "grid::step(double*, int)"),

@@ -11,7 +11,7 @@ use wasmtime::Module;
 
 use super::profile_symbols::{self, ProfileSymbols};
 use super::sample_timer;
-use super::stack::CapturedStack;
+use super::stack::{CapturedStack, memory_bytes};
 use super::symbols::CodeObject;
 use crate::cpu_clock::monotonic_ns;
 
@@ -89,11 +89,9 @@ impl ProfileSamples {
         let mut table = self.table.lock();
         let mut key = table.key(sample);
         if !table.weights_ns.contains_key(&key) {
-            let text =
-                |it: &StackFrame| size_of::<StackFrame>() + it.function.len() + it.file.len();
             let frames = size_of_val(&key.interrupted[..])
                 + size_of_val(&key.compiled[..])
-                + key.python.iter().map(text).sum::<usize>();
+                + memory_bytes(&key.python);
             table.bytes += size_of::<SampleKey>() + frames;
             if table.bytes > MAX_SAMPLE_BYTES {
                 key = SampleKey {

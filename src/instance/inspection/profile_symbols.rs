@@ -1,5 +1,6 @@
 //! Names the frames of a profile's samples.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
 use faasm_wire::inspection::{
@@ -8,11 +9,13 @@ use faasm_wire::inspection::{
 use wasmtime::ModuleFunction;
 
 use super::profile::{CodePosition, SampleKey};
-use super::stack::with_python;
+use super::stack::{memory_bytes, with_python, within_limits};
 use super::symbols::{self, CodeObject};
 
 /// Stands for the time that a call spends outside its own code, as while it is instantiated.
 const RUNTIME: &str = "[runtime]";
+/// The memory for the named stacks of one read. The lighter samples beyond it keep one function.
+const MAX_NAME_BYTES: usize = 32 << 20;
 
 #[derive(PartialEq, Eq, Hash)]
 pub struct NamedSample {
@@ -52,14 +55,26 @@ impl ProfileSymbols {
         }
         let mut frames_at: HashMap<CodePosition, Vec<StackFrame>> = HashMap::new();
         let mut named = HashMap::new();
-        for (key, weight_ns) in weights_ns {
-            let mut compiled = Vec::new();
-            for position in self.positions(&key) {
-                let frames =
-                    frames_at.entry(position).or_insert_with(|| self.frames(objects, position));
-                compiled.extend_from_slice(frames);
-            }
-            let mut frames = with_python(compiled, &key.python);
+        let mut bytes = 0;
+        let mut samples = Vec::from_iter(weights_ns);
+        samples.sort_by_key(|(_, weight_ns)| Reverse(*weight_ns));
+        for (key, weight_ns) in samples {
+            let positions = self.positions(&key);
+            let mut frames = if bytes < MAX_NAME_BYTES {
+                let compiled = positions.into_iter().flat_map(|position| {
+                    let frames = frames_at.entry(position).or_insert_with(|| {
+                        let frames =
+                            self.frames(position, objects[position.object].lines.as_deref());
+                        bytes += memory_bytes(&frames);
+                        frames
+                    });
+                    frames.clone()
+                });
+                with_python(within_limits(compiled), &key.python)
+            } else {
+                positions.first().map(|it| self.frames(*it, None)).unwrap_or_default()
+            };
+            bytes += memory_bytes(&frames);
             let fallback = (frames.is_empty() && !key.is_wait).then_some(RUNTIME);
             frames.splice(..0, key.host_function.or(fallback).map(StackFrame::host));
             let sample =
@@ -90,11 +105,10 @@ impl ProfileSymbols {
         positions
     }
 
-    fn frames(&self, objects: &[CodeObject], position: CodePosition) -> Vec<StackFrame> {
+    fn frames(&self, position: CodePosition, lines: Option<&[u8]>) -> Vec<StackFrame> {
         let functions = &self.objects[position.object].functions;
         let found = functions.binary_search_by_key(&position.function, |it| it.index.as_u32());
         let name = found.ok().and_then(|at| functions[at].name.as_deref());
-        let lines = objects[position.object].lines.as_deref();
         symbols::source_frames(lines, position.function, name, position.offset)
     }
 }
@@ -140,7 +154,7 @@ impl ObjectSymbols {
 /// only the time.
 pub fn encode(samples: HashMap<NamedSample, u64>) -> NodeProfile {
     let mut samples = Vec::from_iter(samples);
-    samples.sort_by_key(|(_, weight_ns)| std::cmp::Reverse(*weight_ns));
+    samples.sort_by_key(|(_, weight_ns)| Reverse(*weight_ns));
     let mut numbering = FrameNumbering::default();
     // Numbering the innermost functions first reserves their space.
     let mut leaves: HashMap<(&str, &StackFrame), Option<Vec<u32>>> = HashMap::new();

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use faasm_wire::inspection::{StackFrame, StackFrameKind};
 
 use super::call::ThreadStack;
-use super::stack::MAX_FRAMES;
+use super::stack::{MAX_FRAMES, is_at_text_limit};
 
 /// The innermost frames that an error names, and the length to which it shortens each function.
 const ERROR_FRAMES: usize = 5;
@@ -80,6 +80,9 @@ pub fn timeout(threads: &[ThreadStack]) -> String {
         };
         text.push_str(&format!("faasm: at the time limit, {subject} {}:\n", stack.activity));
         write_frames(&mut text, &stack.frames);
+        if text.len() > MAX_REPORT_BYTES {
+            break;
+        }
     }
     truncated(text)
 }
@@ -105,7 +108,7 @@ fn write_frames(text: &mut String, frames: &[StackFrame]) {
         at += cycle * repetitions;
     }
     // The generated frames that a stack omits count towards the limit too.
-    if frames.len() + MAX_CYCLE >= MAX_FRAMES {
+    if frames.len() + MAX_CYCLE >= MAX_FRAMES || is_at_text_limit(frames) {
         text.push_str("  ... any further frames are omitted\n");
     }
 }

@@ -183,18 +183,36 @@ fn install_handler() -> Result<(), io::ErrorKind> {
     }
 }
 
+/// Where a signal has interrupted a thread.
+pub struct Registers {
+    pub instruction: usize,
+    stack: usize,
+    frame: usize,
+}
+
+impl Registers {
+    /// # Safety
+    /// `context` must be the third argument of a running handler with `SA_SIGINFO`.
+    pub unsafe fn of_signal(context: *const c_void) -> Self {
+        // SAFETY: that argument points to the interrupted thread's `ucontext_t`.
+        let registers = unsafe { &(*context.cast::<libc::ucontext_t>()).uc_mcontext };
+        #[cfg(target_arch = "x86_64")]
+        let [instruction, stack, frame] = [libc::REG_RIP, libc::REG_RSP, libc::REG_RBP]
+            .map(|it| registers.gregs[it as usize] as usize);
+        #[cfg(target_arch = "aarch64")]
+        let [instruction, stack, frame] =
+            [registers.pc, registers.sp, registers.regs[29]].map(|it| it as usize);
+        // This address is in no module, so a sample is charged to the next safepoint.
+        #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+        let [instruction, stack, frame] = [std::ptr::from_ref(registers).addr(), 0, 0];
+        Self { instruction, stack, frame }
+    }
+}
+
 extern "C" fn on_signal(_: c_int, _: *mut libc::siginfo_t, context: *mut c_void) {
-    // SAFETY: with `SA_SIGINFO`, the third argument points to the interrupted thread's `ucontext_t`.
-    let registers = unsafe { &(*context.cast::<libc::ucontext_t>()).uc_mcontext };
-    #[cfg(target_arch = "x86_64")]
-    let [instruction, stack, frame] = [libc::REG_RIP, libc::REG_RSP, libc::REG_RBP]
-        .map(|it| registers.gregs[it as usize] as usize);
-    #[cfg(target_arch = "aarch64")]
-    let [instruction, stack, frame] =
-        [registers.pc, registers.sp, registers.regs[29]].map(|it| it as usize);
-    // This address is in no module, so the sample is charged to the next safepoint.
-    #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
-    let [instruction, stack, frame] = [std::ptr::from_ref(registers).addr(), 0, 0];
+    // SAFETY: the handler is installed with `SA_SIGINFO`. Test:
+    // `the_timer_fires_once_in_the_code_that_runs`.
+    let Registers { instruction, stack, frame } = unsafe { Registers::of_signal(context) };
     RECORD.with(|record| record.fill(instruction, stack, frame));
 }
 

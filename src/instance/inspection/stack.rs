@@ -3,10 +3,13 @@
 use faasm_wire::inspection::StackFrame;
 use wasmtime::FrameInfo;
 
+use super::names;
 use super::symbols::{self, CodeObject};
 
 /// The most frames in a stack. A backtrace reserves memory for all of them, also at every `exit`.
 pub const MAX_FRAMES: usize = 512;
+/// The most text in a stack. Each frame of a module can stand for 64 inlined ones with long names.
+const MAX_TEXT_BYTES: usize = 48 << 10;
 /// The function in which CPython runs Python code.
 const PYTHON_INTERPRETER: &str = "_PyEval_EvalFrameDefault";
 
@@ -35,7 +38,7 @@ impl CapturedStack {
     }
 
     pub fn compiled_frames(&self) -> Vec<StackFrame> {
-        self.compiled.iter().flat_map(|frame| self.source_frames(frame)).collect()
+        within_limits(self.compiled.iter().flat_map(|frame| self.source_frames(frame)))
     }
 
     pub fn source_frames(&self, frame: &CompiledFrame) -> Vec<StackFrame> {
@@ -50,7 +53,7 @@ impl CompiledFrame {
         Self {
             object: objects.iter().position(is_same).unwrap_or(usize::MAX),
             function: frame.func_index(),
-            name: frame.func_name().map(str::to_owned),
+            name: frame.func_name().map(names::printable),
             offset: frame.module_offset().and_then(|it| u32::try_from(it).ok()).unwrap_or(0),
         }
     }
@@ -61,7 +64,34 @@ pub fn with_python(mut compiled: Vec<StackFrame>, python: &[StackFrame]) -> Vec<
     if !python.is_empty() {
         let interpreter = compiled.iter().position(|it| it.function == PYTHON_INTERPRETER);
         compiled.truncate(interpreter.unwrap_or(0));
-        compiled.extend_from_slice(python);
+        return within_limits(compiled.into_iter().chain(python.iter().cloned()));
     }
     compiled
+}
+
+/// Takes the innermost frames that a stack may have, and evaluates no others.
+pub fn within_limits(frames: impl Iterator<Item = StackFrame>) -> Vec<StackFrame> {
+    let mut kept = Vec::new();
+    let mut bytes = 0;
+    for frame in frames.take(MAX_FRAMES) {
+        bytes += text_bytes(&frame);
+        kept.push(frame);
+        if bytes >= MAX_TEXT_BYTES {
+            break;
+        }
+    }
+    kept
+}
+
+/// Whether a stack has as much text as it may.
+pub fn is_at_text_limit(frames: &[StackFrame]) -> bool {
+    frames.iter().map(text_bytes).sum::<usize>() >= MAX_TEXT_BYTES
+}
+
+pub fn memory_bytes(frames: &[StackFrame]) -> usize {
+    size_of_val(frames) + frames.iter().map(text_bytes).sum::<usize>()
+}
+
+fn text_bytes(frame: &StackFrame) -> usize {
+    frame.function.len() + frame.file.len()
 }

@@ -1,6 +1,6 @@
 //! Error handlers: their handles, and their invocation.
 
-use faasm_instance::RankEvent;
+use faasm_instance::{PeerFailure, RankEvent};
 use wasmtime::Val;
 
 use super::error_subject::ErrorSubject::{self, Comm, File, Session, Win};
@@ -83,7 +83,11 @@ pub async fn raise(
         None => cx.rank().env.classes.text(code).unwrap_or_default(),
     };
     let text = format!("{}: {}: {reason}", function.name, String::from_utf8_lossy(&label));
+    let follows_peer = is_peer_failure(code) && !matches!(handler, Errhandler::Guest(..));
     match invoke_handler(cx, handler, handle, code, &text).await {
+        Err(MpiError::Terminate(error)) if follows_peer => {
+            Err(error.context(PeerFailure { function: function.name }))
+        }
         Err(MpiError::Terminate(error)) => Err(error),
         _ => Ok(code),
     }
