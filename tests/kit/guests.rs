@@ -86,6 +86,7 @@ fn compiler(root: &Path, source: &Path) -> Command {
     command
         .current_dir(root)
         .envs(is_single_threaded.then_some(("FAASM_CC_THREADS", "no")))
+        .args(text.contains("// Built with -mno-null-checks").then_some("-mno-null-checks"))
         .args(is_in("threads").then_some(threads))
         .args(["-Wall", "-Wextra", "-Wno-unused-parameter", "-Werror"])
         .arg(source.strip_prefix(root).expect("the source should be in the checkout"));

@@ -53,7 +53,7 @@ fn a_failed_initialization_leaves_the_previous_version() {
     for (failure, cause) in [("error", "code 4"), ("exit", "code 0"), ("trap", "unreachable")] {
         let message = guest.clone().variable("LEAVE", failure).rejection(&alice);
         assert!(message.contains(cause), "{failure}: {message}");
-        assert!(message.ends_with("\ninitializing"), "the log should be shown: {message}");
+        assert!(message.contains(":\ninitializing"), "the log should be shown: {message}");
         assert_eq!(call(&alice, RESTORED, "", "").1, "previous");
     }
     let message = guest.variable("LEAVE", "loop").option("run_time=200ms").rejection(&alice);

@@ -2,6 +2,8 @@
 //
 //   look                     reports the state at the start of main; the last line is a hash of all memory
 //   write SEED EXTRA ENDING  changes every kind of state, and then terminates in the given way
+//
+// Built with -mno-null-checks, because it also reads and writes the lowest addresses.
 #include <faasm.h>
 #include <faasm/core.h>
 #include <fcntl.h>
