@@ -7,6 +7,7 @@ use std::time::Duration;
 use faasm_testkit::guests::guest;
 use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::wait_until;
+use rustix::process::{Pid, Signal};
 
 use super::{DebugSession, assert_contains, marked};
 
@@ -170,4 +171,20 @@ fn the_cpu_clock_does_not_exceed_what_linux_has_charged_to_the_node() {
         (charged_ms / 4..=charged_ms + 50).contains(&guest_ms),
         "{guest_ms} of {charged_ms} ms"
     );
+}
+
+#[test]
+fn an_interrupted_run_still_writes_its_profile() {
+    let session = DebugSession::new(1);
+    session.run_ok("cc -O2 busy.c -o busy.wasm");
+    session.run_ok("upload busy busy.wasm");
+    let mut invoke = session.command("invoke busy --profile -- 60000");
+    let invoke = invoke.stderr(Stdio::piped()).spawn().unwrap();
+    session.wait_for_stack("busy", &["running", "main"]);
+    session.run_ok("profile busy --duration 300ms --output earlier");
+    rustix::process::kill_process(Pid::from_child(&invoke), Signal::INT).unwrap();
+    let output = invoke.wait_with_output().unwrap();
+    assert_eq!(output.status.code(), Some(130), "{output:?}");
+    assert_contains(&String::from_utf8_lossy(&output.stderr), "scramble");
+    assert!(session.path("faasm-profile.svg").exists());
 }

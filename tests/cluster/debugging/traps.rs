@@ -109,6 +109,68 @@ fn run_needs_no_option_for_lines_and_demangles_cxx() {
 }
 
 #[test]
+fn a_load_that_was_merged_into_an_addition_has_its_line() {
+    let session = DebugSession::new(1);
+    session.run_ok("c++ -g -O0 subtle.cpp -o subtle.wasm");
+    let stderr = session.run("run subtle.wasm -- chain").stderr;
+    assert_contains(&stderr, &format!("#0 main at {}", marked("subtle.cpp", "chain")));
+}
+
+#[test]
+fn an_uncaught_exception_names_its_throw_on_request() {
+    let session = DebugSession::new(1);
+    let hint = session.run("run subtle.cpp -- throw").stderr;
+    assert_contains(&hint, "set FAASM_THROW_STACKS=1");
+    let stderr = session.run("run subtle.cpp -e FAASM_THROW_STACKS=1 -- throw").stderr;
+    assert_contains(&stderr, &format!(" main {}\n", marked("subtle.cpp", "throw")));
+}
+
+#[test]
+fn the_checks_spare_an_absent_argument_and_a_full_stack() {
+    let session = DebugSession::new(1);
+    session.run_ok("c++ -O0 subtle.cpp -Wl,-z,stack-size=1001472 -o subtle.wasm");
+    let printed = session.run("run subtle.wasm -- correct");
+    assert_eq!(printed.code, 7, "{printed:?}");
+}
+
+#[test]
+fn inlined_frames_count_towards_the_limit_of_a_stack() {
+    let session = DebugSession::new(1);
+    let name = |level: u32| format!("{}{level}", "x".repeat(300));
+    let mut source = format!("void recurse(int);\n#define {}(depth) recurse(depth)\n", name(0));
+    for level in 1..60 {
+        source += &format!(
+            "static inline __attribute__((always_inline)) void {}(int depth) {{ {}(depth); }}\n",
+            name(level),
+            name(level - 1)
+        );
+    }
+    source += &format!(
+        "void recurse(int depth) {{ if (depth == 0) __builtin_trap(); {}(depth - 1); }}\n\
+         int main(void) {{ recurse(400); }}\n",
+        name(59)
+    );
+    std::fs::write(session.path("nested.c"), source).unwrap();
+    session.run_ok("cc -g -O0 nested.c -o nested.wasm");
+    assert_eq!(session.run("run nested.wasm").code, CALL_FAILED);
+    let frames = session.stacks("nested").groups.remove(0).frames;
+    assert!((100..200).contains(&frames.len()), "{}", frames.len());
+}
+
+#[test]
+fn ranks_that_follow_an_abort_are_not_blamed() {
+    let session = DebugSession::new(1);
+    session.run_ok("mpicc -g ranks.c -o ranks.wasm");
+    // Whether a rank notices the abort before it is cancelled depends on timing.
+    for _ in 0..8 {
+        let stderr = session.run("mpirun -n 4 --get-stack-traces ranks.wasm abort").stderr;
+        assert_contains(&stderr, "rank 1 of admin/ranks on n1: failed\n");
+        assert_eq!(stderr.matches(": failed\n").count(), 1, "{stderr}");
+        assert!(!stderr.contains("stack of the failure"), "{stderr}");
+    }
+}
+
+#[test]
 fn a_rank_with_checkpoints_has_the_same_lines() {
     let session = DebugSession::new(1);
     session.run_ok("mpicc -g -O2 ranks.c -o ranks.wasm");

@@ -32,6 +32,8 @@ int main(int argc, char **argv)
     MPI_Barrier(MPI_COMM_WORLD);
     if (strcmp(argv[1], "hang") == 0)
         exchange(rank); // exchange
+    if (strcmp(argv[1], "abort") == 0 && rank == 1)
+        MPI_Abort(MPI_COMM_WORLD, 3);
     for (int step = 0; step < 3; ++step) {
         MPI_Barrier(MPI_COMM_WORLD);
         if (step == 2 && rank == 1)
