@@ -88,7 +88,9 @@ fn links_in_the_documents_resolve() {
                 let text = match path {
                     "" => Some(page.text.clone()),
                     path if directory.join(path).is_dir() => Some(String::new()),
-                    path => std::fs::read_to_string(directory.join(path)).ok(),
+                    path => std::fs::read(directory.join(path))
+                        .ok()
+                        .map(|bytes| String::from_utf8_lossy(&bytes).into_owned()),
                 };
                 let found = text.is_some_and(|t| anchor.is_empty() || anchors(&t).contains(anchor));
                 if !found {
