@@ -22,15 +22,19 @@ const PORTABLE_PREFIXES: &str = "\
 /// The other parts of a resource directory, which may be installed later.
 const OTHER_DIRECTORIES: [&str; 2] = ["lib", "share"];
 
-/// Returns the resource directory, and creates it if necessary. Compiling does not otherwise need
-/// the cache, so the result is `None` if that is read-only.
-pub fn resource_directory(toolchain: &Toolchain, cache: &Path) -> CcResult<Option<PathBuf>> {
+/// Returns the resource directory, and creates it first unless it exists or this is a dry run.
+/// Compiling does not otherwise need the cache, so the result is `None` if that is read-only.
+pub fn resource_directory(
+    toolchain: &Toolchain,
+    cache: &Path,
+    is_dry_run: bool,
+) -> CcResult<Option<PathBuf>> {
     let clang = Invocation::new(&toolchain.clang).args(&toolchain.search_options);
     let file = fs::metadata(&toolchain.clang).map_err(CcError::file(&toolchain.clang))?;
     let identity = format!("{clang} {} {:?} {PORTABLE_PREFIXES}", file.len(), file.modified().ok());
     let parent = cache.join("sdk");
     let directory = parent.join(format!("resource-{:032x}", xxh3_128(identity.as_bytes())));
-    if directory.exists() {
+    if is_dry_run || directory.exists() {
         return Ok(Some(directory));
     }
     let original = clang.arg("-print-resource-dir").query_path()?;

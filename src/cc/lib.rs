@@ -127,8 +127,8 @@ fn build(mut request: Request, sdk: PathBuf, cache: PathBuf) -> CcResult<()> {
         false => None,
     };
     let mut context = BuildContext {
+        resources: builtin_headers::resource_directory(&toolchain, &cache, request.dry_run)?,
         request,
-        resources: builtin_headers::resource_directory(&toolchain, &cache)?,
         toolchain,
         fortran,
         sdk,
