@@ -161,7 +161,7 @@ fn calls_without_a_result_have_distinct_exit_codes() {
     let message = fails(&["invoke", "alice/trap"], 123, "FAASM_EFAILED");
     let logs = message.split('`').find(|text| text.starts_with("faasm logs ")).expect("a remedy");
     let call = logs.rsplit(' ').next().expect("a call");
-    assert_eq!(ok(&["logs", call]), "about to trap\n");
+    assert!(ok(&["logs", call]).starts_with("about to trap\nfaasm: stack of the failure"));
     let sleep = ["invoke", "alice/sleep", "--timeout", "200ms", "--input", "60000"];
     fails(&sleep, 124, "FAASM_ETIMEDOUT");
     let output = CLUSTER.faasm(&["--json", "invoke", "alice/trap"]);

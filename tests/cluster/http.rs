@@ -98,7 +98,7 @@ fn a_response_has_the_output_in_its_body_and_metadata_in_its_headers() {
     let response = invoke("trap", "", b"");
     assert_eq!((response.status, response.code().as_str()), (500, "FAASM_EFAILED"));
     let log = get(&format!("/v1/calls/{}/logs", response.header("faasm-call-id"))).text();
-    assert_eq!(log, "about to trap\n");
+    assert!(log.starts_with("about to trap\nfaasm: stack of the failure"), "{log}");
     let response = invoke("sleep", "arg=60000&timeout=300ms", b"");
     assert_eq!((response.status, response.code().as_str()), (504, "FAASM_ETIMEDOUT"));
 }
