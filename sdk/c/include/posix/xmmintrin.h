@@ -4,7 +4,6 @@
 #define FAASM_POSIX_XMMINTRIN_H
 
 #include <math.h>
-#include <mm_malloc.h>
 #include <stdint.h>
 #include <stdlib.h>
 
@@ -54,6 +53,17 @@ typedef int32_t __faasm_i32 __attribute__((vector_size(16)));
 #define _MM_HINT_T0 3
 #define _mm_prefetch(address, hint) ((void)(address))
 
+// Clang's mm_malloc.h has this guard, and defines the same functions.
+#ifndef __MM_MALLOC_H
+#define __MM_MALLOC_H
+FAASM_VECTOR void *_mm_malloc(size_t size, size_t alignment)
+{
+    void *memory = NULL;
+    alignment = alignment < sizeof(void *) ? sizeof(void *) : alignment;
+    return posix_memalign(&memory, alignment, size) == 0 ? memory : NULL;
+}
+FAASM_VECTOR void _mm_free(void *memory) { free(memory); }
+#endif
 FAASM_VECTOR void _mm_sfence(void) { __atomic_thread_fence(__ATOMIC_SEQ_CST); }
 FAASM_VECTOR void _mm_pause(void) {}
 
