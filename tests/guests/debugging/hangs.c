@@ -30,5 +30,6 @@ int main(int argc, char **argv)
     pthread_create(&thread, NULL, wait_for_lock, NULL);
     pthread_create(&thread, NULL, wait_for_lock, NULL);
     pthread_create(&thread, NULL, compute, NULL);
-    return await_call(chain_call("sleeper", "child", 5)); // await
+    // The child has the same deadline, and may reach it first.
+    return await_call(chain_call("sleeper", "child", 5)) != 0 && pthread_join(thread, NULL) != 0; // await
 }
