@@ -38,6 +38,33 @@ fn signature(ty: &FuncType) -> Option<Signature> {
     Signature::new(ty.params().map(scalar), ty.results().map(scalar))
 }
 
+/// An argument of a call from the host.
+#[derive(Debug, Clone, Copy)]
+pub enum CallbackArgument {
+    Int(i32),
+    Long(i64),
+    /// It has as many bits as the callee's parameter, and is never sign-extended.
+    Pointer(u64),
+}
+
+impl CallbackArgument {
+    pub fn address(address: u32) -> Self {
+        Self::Pointer(address.into())
+    }
+
+    fn scalar(&self) -> Scalar {
+        if matches!(self, Self::Long(_)) { Scalar::I64 } else { Scalar::I32 }
+    }
+
+    fn value(&self) -> i64 {
+        match *self {
+            Self::Int(value) => value.into(),
+            Self::Long(value) => value,
+            Self::Pointer(value) => value.cast_signed(),
+        }
+    }
+}
+
 /// The arguments and the space for the result of a call from the host, in the callee's types.
 pub struct CallbackValues {
     pub args: Vec<Val>,
@@ -46,14 +73,17 @@ pub struct CallbackValues {
 
 impl CallbackValues {
     /// Converts integer arguments by the same rules as a bridge.
-    pub fn new(callee: &FuncType, args: &[Val], returns_int: bool) -> Result<Self, TypeMismatch> {
-        let width = |arg: &Val| if arg.i64().is_some() { Scalar::I64 } else { Scalar::I32 };
-        let params = args.iter().map(width).collect();
+    pub fn new(
+        callee: &FuncType,
+        args: &[CallbackArgument],
+        returns_int: bool,
+    ) -> Result<Self, TypeMismatch> {
+        let params = args.iter().map(CallbackArgument::scalar).collect();
         let caller = Signature { params, result: returns_int.then_some(Scalar::I32) };
         let Some(callee) = signature(callee).filter(|it| caller.can_call(it, true)) else {
             return Err(TypeMismatch::new(None, callee, caller.to_string()));
         };
-        let mut integers = args.iter().filter_map(integer);
+        let mut integers = args.iter().map(CallbackArgument::value);
         let next = |ty: &Scalar| match ty {
             Scalar::I32 => Val::I32(integers.next().unwrap_or(0) as i32),
             Scalar::I64 => Val::I64(integers.next().unwrap_or(0)),
@@ -121,13 +151,15 @@ mod tests {
     #[test]
     fn the_host_converts_the_arguments_of_callbacks_as_bridges_do() {
         let engine = Engine::default();
-        let args = [Val::I32(-1), Val::I32(2)];
+        let args = [CallbackArgument::Int(-1), CallbackArgument::address(u32::MAX)];
         let values = |params: &[ValType], results: &[ValType]| {
             let callee = FuncType::new(&engine, params.to_vec(), results.to_vec());
             CallbackValues::new(&callee, &args, true)
         };
         let wider = values(&[ValType::I64, ValType::I32, ValType::I32], &[]).unwrap();
-        assert!(matches!(wider.args[..], [Val::I64(-1), Val::I32(2), Val::I32(0)]));
+        assert!(matches!(wider.args[..], [Val::I64(-1), Val::I32(-1), Val::I32(0)]));
+        let lp64 = values(&[ValType::I32, ValType::I64], &[]).unwrap();
+        assert!(matches!(lp64.args[..], [Val::I32(-1), Val::I64(0xffff_ffff)]));
         assert_eq!((wider.results.len(), wider.int_result()), (0, 0));
         let error = values(&[ValType::F64], &[ValType::I32]).err().unwrap().to_string();
         assert!(

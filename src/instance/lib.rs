@@ -97,7 +97,7 @@ use faasm_util::plural::counted;
 use tracing::Instrument;
 
 pub use activity::WaitKind;
-pub use bridges::CallbackValues;
+pub use bridges::{CallbackArgument, CallbackValues};
 use delivery::{RunningTask, failure};
 pub use inspection::call::ThreadStack;
 pub use inspection::profile::ProfileSamples;

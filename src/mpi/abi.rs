@@ -6,6 +6,9 @@ use std::sync::OnceLock;
 /// symbolic links into `sdk/c/mpi`, which `cargo package` replaces with copies.
 const TABLES: [&str; 2] = [include_str!("functions.tsv"), include_str!("extensions.tsv")];
 
+/// The suffix of the imports for programs whose pointers have 8 bytes.
+pub const LP64_SUFFIX: &str = "_lp64";
+
 /// How a parameter or result is passed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PassingMode {
@@ -13,8 +16,10 @@ pub enum PassingMode {
     Int,
     /// An unsigned 32-bit address.
     Address,
-    /// A signed 32-bit displacement: `MPI_Aint`.
+    /// A signed displacement of the size of a pointer: `MPI_Aint`.
     Aint,
+    /// A pointer that MPI only stores and returns, so that it may be any number of that size.
+    Opaque,
     /// A signed 64-bit integer: `MPI_Count` or `MPI_Offset`.
     Long,
     /// A `double`, which occurs only as a result.
@@ -59,6 +64,21 @@ pub struct AbiFunction {
 }
 
 impl AbiFunction {
+    /// Whether the function depends on the size of a pointer, and so has a second import.
+    /// `scripts/reference.d/mpi_imports.py` has the same rule, for the compiler driver.
+    pub fn has_lp64_form(&self) -> bool {
+        let depends = |AbiParameter { name, c_type, .. }: &AbiParameter| {
+            c_type.contains("MPI_Aint")
+                || matches!(*name, "attribute_val" | "extra_state" | "baseptr" | "buffer_addr")
+                || *name == "argv" && *c_type == "char *"
+                || *name == "array_of_commands"
+        };
+        // The SDK computes sums and differences of addresses itself.
+        let has_dependent_parameter =
+            self.result != PassingMode::Aint && self.parameters.iter().any(depends);
+        has_dependent_parameter || matches!(self.name, "MPI_Abi_get_info" | "MPI_Abi_get_version")
+    }
+
     /// Returns the index of the first parameter that is a handle of this kind.
     pub fn first_handle_index(&self, kind: HandleKind) -> Option<usize> {
         self.parameters.iter().position(|parameter| parameter.handle == Some(kind))
@@ -97,20 +117,24 @@ fn parse_table(table: &'static str) -> impl Iterator<Item = AbiFunction> {
         let parameters = parameters.split(';').map(str::trim);
         let parameters = parameters
             .filter(|text| !text.is_empty() && *text != "void")
-            .map(parse_parameter)
+            .map(|text| parse_parameter(name, text))
             .collect();
         AbiFunction { name, base_name: name, large: false, result, parameters }
     })
 }
 
-fn parse_parameter(text: &'static str) -> AbiParameter {
+fn parse_parameter(function: &str, text: &'static str) -> AbiParameter {
     let array = text.contains('[');
     let before = text.split_once('[').map_or(text, |(before, _)| before).trim_end();
     let split = before.rfind([' ', '*']).map_or(0, |at| at + 1);
     let (kind, name) = before.split_at(split);
-    let (pass, handle) = match array || text == "..." {
-        true => (PassingMode::Address, None),
-        false => parse_type(kind.trim()),
+    let stores_attribute = function.ends_with("_set_attr") || function == "MPI_Attr_put";
+    let (pass, handle) = if array || text == "..." {
+        (PassingMode::Address, None)
+    } else if name == "extra_state" || name == "attribute_val" && stores_attribute {
+        (PassingMode::Opaque, None)
+    } else {
+        parse_type(kind.trim())
     };
     AbiParameter { name, c_type: kind.trim(), mode: pass, handle }
 }

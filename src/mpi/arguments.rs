@@ -1,8 +1,8 @@
 //! The arguments of each MPI function, as a struct that has the function's name.
 //!
 //! `build.rs` generates the structs from `functions.tsv` and `extensions.tsv`. Each parameter is a
-//! field: a pointer is a `u32`, an `MPI_Count` or `MPI_Offset` is an `i64`, and everything else is
-//! an `i32`. Functions with the same fields share a struct, and can therefore share a handler.
+//! field: an address is a `u32`, and an `int` or a handle is an `i32`. Everything else is an `i64`,
+//! including the pointers that MPI only stores. Functions with the same fields share a struct, and can therefore share a handler.
 //!
 //! - A struct also serves the large-count (`_c`) variant, if there is one. It then has that
 //!   variant's types, and a field `large` that tells which one was called.
@@ -42,6 +42,12 @@ impl CallArguments {
         let mut values = [0; MAX_ARGUMENTS];
         values.iter_mut().zip(arguments).for_each(|(slot, value)| *slot = value);
         Self { values, large: function.large }
+    }
+
+    /// Returns the values with 32 bits, if all of them fit.
+    pub fn narrow(&self) -> Option<[i32; MAX_ARGUMENTS]> {
+        let fit = self.values.iter().all(|value| i32::try_from(*value).is_ok());
+        fit.then(|| self.values.map(|value| value as i32))
     }
 
     /// `T` must be the struct of the function that was called.

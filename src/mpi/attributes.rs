@@ -31,20 +31,20 @@ pub struct AttributeKey {
     /// Called when the attribute is deleted.
     pub delete: u32,
     /// The `extra_state` argument of both callbacks.
-    pub extra_state: u32,
+    pub extra_state: u64,
 }
 
 /// The attributes of one object, in the order in which they were set.
 #[derive(Debug, Default)]
-pub struct AttributeValues(Vec<(Arc<AttributeKey>, u32)>);
+pub struct AttributeValues(Vec<(Arc<AttributeKey>, u64)>);
 
 impl AttributeValues {
-    pub fn get(&self, number: i32) -> Option<(Arc<AttributeKey>, u32)> {
+    pub fn get(&self, number: i32) -> Option<(Arc<AttributeKey>, u64)> {
         self.0.iter().find(|(key, _)| key.number == number).cloned()
     }
 
     /// Sets an attribute and moves it to the end of the order. Returns `false` at the limit.
-    pub fn set(&mut self, key: Arc<AttributeKey>, value: u32) -> bool {
+    pub fn set(&mut self, key: Arc<AttributeKey>, value: u64) -> bool {
         self.remove(key.number);
         if self.0.len() >= MAX_ATTRIBUTES {
             return false;
@@ -58,12 +58,12 @@ impl AttributeValues {
     }
 
     /// Returns the attribute that was set most recently.
-    pub fn last(&self) -> Option<(Arc<AttributeKey>, u32)> {
+    pub fn last(&self) -> Option<(Arc<AttributeKey>, u64)> {
         self.0.last().cloned()
     }
 
     /// Returns all attributes, oldest first.
-    pub fn all(&self) -> Vec<(Arc<AttributeKey>, u32)> {
+    pub fn all(&self) -> Vec<(Arc<AttributeKey>, u64)> {
         self.0.clone()
     }
 }
@@ -100,7 +100,7 @@ impl AttributeKeys {
         owner: AttributeOwner,
         copy: u32,
         delete: u32,
-        extra_state: u32,
+        extra_state: u64,
     ) -> Option<i32> {
         if self.known.len() >= MAX_KEYS {
             self.known.retain(|_, known| known.is_live());

@@ -191,8 +191,8 @@ fn rust_type(&AbiParameter { c_type, mode, .. }: &AbiParameter) -> &'static str 
         c_type.starts_with("MPI_T_") && !c_type.ends_with('*') && !c_type.ends_with("_function");
     match mode {
         PassingMode::Address if !is_tools_handle => "u32",
-        PassingMode::Address | PassingMode::Int | PassingMode::Aint => "i32",
-        PassingMode::Long => "i64",
+        PassingMode::Address | PassingMode::Int => "i32",
+        PassingMode::Long | PassingMode::Aint | PassingMode::Opaque => "i64",
         PassingMode::Double => unreachable!("a double occurs only as a result"),
     }
 }

@@ -82,7 +82,7 @@ impl RankMemory {
         Ok(i32::from_le_bytes(bytes))
     }
 
-    /// Writes an `int`, a handle, an `MPI_Aint` or a pointer.
+    /// Writes an `int` or a handle.
     pub fn write_i32(&self, at: u32, value: i32) -> Result<()> {
         self.write(non_null(at)?, &value.to_le_bytes())
     }
@@ -99,7 +99,7 @@ impl RankMemory {
         self.write(non_null(at)?, &value.to_le_bytes())
     }
 
-    /// Reads an array of `int`, handles or `MPI_Aint`; of `MPI_Count` when `wide`.
+    /// Reads an array of integers, which have 64 bits if `wide` is set and 32 bits otherwise.
     pub fn read_array(&self, at: u32, count: usize, wide: bool) -> Result<Vec<i64>> {
         let size = if wide { 8 } else { 4 };
         let len = count.checked_mul(size).ok_or_else(|| buffer_error(PinError::OutOfBounds))?;
@@ -113,7 +113,7 @@ impl RankMemory {
         Ok(bytes.chunks_exact(size).map(value).collect())
     }
 
-    /// Writes an array of `int`, handles or `MPI_Aint`; of `MPI_Count` when `wide`.
+    /// Writes such an array.
     pub fn write_array(&self, at: u32, values: &[i64], wide: bool) -> Result<()> {
         let mut bytes = Vec::with_capacity(values.len() * 8);
         for value in values {

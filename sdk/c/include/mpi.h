@@ -10,6 +10,26 @@
 extern "C" {
 #endif
 
+/* A handle always has 4 bytes. With LP64 it is an integer, which departs from the standard ABI. */
+#ifdef __LP64__
+typedef int MPI_Comm;
+typedef int MPI_Group;
+typedef int MPI_Datatype;
+typedef int MPI_Op;
+typedef int MPI_Request;
+typedef int MPI_Message;
+typedef int MPI_Errhandler;
+typedef int MPI_Info;
+typedef int MPI_Win;
+typedef int MPI_File;
+typedef int MPI_Session;
+typedef int MPI_T_enum;
+typedef int MPI_T_cvar_handle;
+typedef int MPI_T_pvar_handle;
+typedef int MPI_T_pvar_session;
+typedef int MPI_T_event_registration;
+typedef int MPI_T_event_instance;
+#else
 typedef struct MPI_ABI_Comm *MPI_Comm;
 typedef struct MPI_ABI_Group *MPI_Group;
 typedef struct MPI_ABI_Datatype *MPI_Datatype;
@@ -21,6 +41,13 @@ typedef struct MPI_ABI_Info *MPI_Info;
 typedef struct MPI_ABI_Win *MPI_Win;
 typedef struct MPI_ABI_File *MPI_File;
 typedef struct MPI_ABI_Session *MPI_Session;
+typedef struct MPI_ABI_T_enum *MPI_T_enum;
+typedef struct MPI_ABI_T_cvar_handle *MPI_T_cvar_handle;
+typedef struct MPI_ABI_T_pvar_handle *MPI_T_pvar_handle;
+typedef struct MPI_ABI_T_pvar_session *MPI_T_pvar_session;
+typedef struct MPI_ABI_T_event_registration *MPI_T_event_registration;
+typedef struct MPI_ABI_T_event_instance *MPI_T_event_instance;
+#endif
 
 typedef intptr_t MPI_Aint;
 typedef int64_t MPI_Count;
@@ -76,12 +103,6 @@ typedef int(MPI_Datarep_conversion_function_c)(void *userbuf, MPI_Datatype datat
                                                MPI_Count count, void *filebuf,
                                                MPI_Offset position, void *extra_state);
 
-typedef struct MPI_ABI_T_enum *MPI_T_enum;
-typedef struct MPI_ABI_T_cvar_handle *MPI_T_cvar_handle;
-typedef struct MPI_ABI_T_pvar_handle *MPI_T_pvar_handle;
-typedef struct MPI_ABI_T_pvar_session *MPI_T_pvar_session;
-typedef struct MPI_ABI_T_event_registration *MPI_T_event_registration;
-typedef struct MPI_ABI_T_event_instance *MPI_T_event_instance;
 typedef int MPI_T_cb_safety;
 typedef int MPI_T_source_order;
 typedef void(MPI_T_event_cb_function)(MPI_T_event_instance event_instance,
@@ -96,8 +117,16 @@ typedef void(MPI_T_event_dropped_cb_function)(MPI_Count count,
 
 #define MPI_VERSION 5
 #define MPI_SUBVERSION 0
+#ifdef __LP64__
+#define MPI_ABI_VERSION (-1)
+#else
 #define MPI_ABI_VERSION 1
+#endif
+#ifdef __LP64__
+#define MPI_ABI_SUBVERSION (-1)
+#else
 #define MPI_ABI_SUBVERSION 0
+#endif
 #define MPI_OP_NULL ((MPI_Op)0x00000020)
 #define MPI_SUM ((MPI_Op)0x00000021)
 #define MPI_MIN ((MPI_Op)0x00000022)
@@ -131,18 +160,30 @@ typedef void(MPI_T_event_dropped_cb_function)(MPI_Count count,
 #define MPI_ERRORS_RETURN ((MPI_Errhandler)0x00000143)
 #define MPI_REQUEST_NULL ((MPI_Request)0x00000180)
 #define MPI_DATATYPE_NULL ((MPI_Datatype)0x00000200)
+#ifdef __LP64__
+#define MPI_AINT ((MPI_Datatype)0x00000204)
+#else
 #define MPI_AINT ((MPI_Datatype)0x00000201)
+#endif
 #define MPI_COUNT ((MPI_Datatype)0x00000202)
 #define MPI_OFFSET ((MPI_Datatype)0x00000203)
 #define MPI_PACKED ((MPI_Datatype)0x00000207)
 #define MPI_SHORT ((MPI_Datatype)0x00000208)
 #define MPI_INT ((MPI_Datatype)0x00000209)
+#ifdef __LP64__
+#define MPI_LONG ((MPI_Datatype)0x00000205)
+#else
 #define MPI_LONG ((MPI_Datatype)0x0000020a)
+#endif
 #define MPI_LONG_LONG_INT ((MPI_Datatype)0x0000020b)
 #define MPI_LONG_LONG MPI_LONG_LONG_INT
 #define MPI_UNSIGNED_SHORT ((MPI_Datatype)0x0000020c)
 #define MPI_UNSIGNED ((MPI_Datatype)0x0000020d)
+#ifdef __LP64__
+#define MPI_UNSIGNED_LONG ((MPI_Datatype)0x00000206)
+#else
 #define MPI_UNSIGNED_LONG ((MPI_Datatype)0x0000020e)
+#endif
 #define MPI_UNSIGNED_LONG_LONG ((MPI_Datatype)0x0000020f)
 #define MPI_FLOAT ((MPI_Datatype)0x00000210)
 #define MPI_C_COMPLEX ((MPI_Datatype)0x00000212)
@@ -163,7 +204,11 @@ typedef void(MPI_T_event_dropped_cb_function)(MPI_Count count,
 #define MPI_CXX_LONG_DOUBLE_COMPLEX ((MPI_Datatype)0x00000225)
 #define MPI_FLOAT_INT ((MPI_Datatype)0x00000228)
 #define MPI_DOUBLE_INT ((MPI_Datatype)0x00000229)
+#ifdef __LP64__
+#define MPI_LONG_INT ((MPI_Datatype)0x0000022f)
+#else
 #define MPI_LONG_INT ((MPI_Datatype)0x0000022a)
+#endif
 #define MPI_2INT ((MPI_Datatype)0x0000022b)
 #define MPI_SHORT_INT ((MPI_Datatype)0x0000022c)
 #define MPI_LONG_DOUBLE_INT ((MPI_Datatype)0x0000022d)

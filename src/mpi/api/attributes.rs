@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use wasmtime::Val;
+use faasm_instance::CallbackArgument::{self, Int, Pointer};
 
 use crate::api::context::CallContext;
 use crate::arguments::*;
@@ -21,7 +21,7 @@ pub struct AttributeApiState {
 }
 
 /// Attribute values that have been copied but not yet attached to the new object.
-pub type CopiedAttributes = Vec<(Arc<AttributeKey>, u32)>;
+pub type CopiedAttributes = Vec<(Arc<AttributeKey>, u64)>;
 
 /// An object that has attributes, with its handle.
 #[derive(Debug, Clone)]
@@ -94,9 +94,10 @@ async fn set(
     cx: &mut CallContext<'_>,
     object: AttributeHolder,
     keyval: i32,
-    attribute_val: u32,
+    attribute_val: i64,
 ) -> Result<()> {
     let key = find_key(cx, &object, keyval)?;
+    let attribute_val = cx.opaque_pointer(attribute_val);
     if let Some((key, value)) = object.with_attributes(cx, |attributes| attributes.get(key.number))
     {
         call_delete(cx, &key, object.handle(), value).await?;
@@ -118,7 +119,7 @@ pub fn get(
     let (address, flag) = (non_null(attribute_val)?, non_null(flag)?);
     let found = object.with_attributes(cx, |attributes| attributes.get(key.number));
     if let Some((_, value)) = &found {
-        cx.memory().write_i32(address, value.cast_signed())?;
+        cx.write_pointer(address, *value)?;
     }
     cx.memory().write_i32(flag, found.is_some().into())
 }
@@ -138,13 +139,12 @@ async fn call_delete(
     cx: &mut CallContext<'_>,
     key: &AttributeKey,
     handle: i32,
-    value: u32,
+    value: u64,
 ) -> Result<()> {
     if key.delete == c::MPI_COMM_NULL_DELETE_FN.cast_unsigned() {
         return Ok(());
     }
-    let args =
-        [handle, key.number, value.cast_signed(), key.extra_state.cast_signed()].map(Val::I32);
+    let args = [Int(handle), Int(key.number), Pointer(value), Pointer(key.extra_state)];
     callback_result(cx.call_guest(key.delete, &args, true).await?.unwrap_or(c::MPI_SUCCESS))
 }
 
@@ -167,7 +167,7 @@ pub async fn copy_all(
     let has_callback = |key: &AttributeKey| key.copy > c::MPI_COMM_DUP_FN.cast_unsigned();
     // Guest memory for the outputs of the callbacks: the value and the flag.
     let scratch = match all.iter().any(|(key, _)| has_callback(key)) {
-        true => cx.malloc(8).await?.ok_or_else(no_memory)?,
+        true => cx.malloc(16).await?.ok_or_else(no_memory)?,
         false => 0,
     };
     let (mut values, mut failed) = (CopiedAttributes::new(), None);
@@ -201,18 +201,19 @@ async fn call_copy(
     cx: &mut CallContext<'_>,
     key: &AttributeKey,
     handle: i32,
-    value: u32,
+    value: u64,
     scratch: u32,
-) -> Result<Option<u32>> {
-    let flag = scratch + 4;
-    cx.memory().write_array(scratch, &[0, 0], false)?;
-    let [extra, value, value_at, flag_at] =
-        [key.extra_state, value, scratch, flag].map(u32::cast_signed);
-    let args = [handle, key.number, extra, value, value_at, flag_at].map(Val::I32);
+) -> Result<Option<u64>> {
+    // A program with 4-byte pointers leaves the upper half of the value zero.
+    let flag = scratch + 8;
+    cx.memory().write_array(scratch, &[0, 0], true)?;
+    let [value_at, flag_at] = [scratch, flag].map(CallbackArgument::address);
+    let extra = Pointer(key.extra_state);
+    let args = [Int(handle), Int(key.number), extra, Pointer(value), value_at, flag_at];
     callback_result(cx.call_guest(key.copy, &args, true).await?.unwrap_or(c::MPI_SUCCESS))?;
     match cx.memory().read_i32(flag)? {
         0 => Ok(None),
-        _ => Ok(Some(cx.memory().read_i32(scratch)?.cast_unsigned())),
+        _ => Ok(Some(cx.memory().read_i64(scratch)?.cast_unsigned())),
     }
 }
 

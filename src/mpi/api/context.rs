@@ -5,9 +5,11 @@ use std::task::{Context, Poll, Waker};
 
 use faasm_instance::host::{guest, heap, waits};
 use faasm_instance::memory::regions::RegionKind;
-use faasm_instance::{CallbackValues, GuestStop, GuestThread, InstanceState, skip_busy_poll};
+use faasm_instance::{
+    CallbackArgument, CallbackValues, GuestStop, GuestThread, InstanceState, skip_busy_poll,
+};
 use faasm_util::coop::yield_now;
-use wasmtime::{Caller, Extern, Ref, Val};
+use wasmtime::{Caller, Extern, Ref};
 
 use crate::api;
 use crate::api::awaited::AwaitedMessages;
@@ -28,6 +30,7 @@ pub struct CallContext<'a> {
     memory: RankMemory,
     /// The name of the MPI function.
     function_name: &'static str,
+    is_lp64: bool,
     /// Set in a job with checkpoints.
     pub(super) gated: Option<GatedCall>,
     /// The requests that the call had started before it was abandoned for a checkpoint.
@@ -36,7 +39,11 @@ pub struct CallContext<'a> {
 
 impl<'a> CallContext<'a> {
     /// Starts a call. A program that was not launched as a job becomes a singleton world.
-    pub fn begin(mut caller: Caller<'a, InstanceState>, call: &'static str) -> Result<Self> {
+    pub fn begin(
+        mut caller: Caller<'a, InstanceState>,
+        call: &'static str,
+        is_lp64: bool,
+    ) -> Result<Self> {
         let memory = RankMemory::new(heap::memory_handle(&mut caller)?);
         let mut rank = match caller.data_mut().mpi.take().map(|rank| rank.downcast::<MpiRank>()) {
             Some(Ok(rank)) => rank,
@@ -52,6 +59,7 @@ impl<'a> CallContext<'a> {
             rank: Some(rank),
             memory,
             function_name: call,
+            is_lp64,
             gated: None,
             resumed: Vec::new(),
         })
@@ -81,6 +89,31 @@ impl<'a> CallContext<'a> {
 
     pub fn memory(&self) -> &RankMemory {
         &self.memory
+    }
+
+    /// Whether the `MPI_Aint`s and pointers that this call reads and writes have 8 bytes. It is false
+    /// in every function that has [no such values](crate::abi::AbiFunction::has_lp64_form).
+    pub fn is_lp64(&self) -> bool {
+        self.is_lp64
+    }
+
+    /// The size of a pointer in the program's memory.
+    pub fn pointer_bytes(&self) -> u32 {
+        if self.is_lp64 { 8 } else { 4 }
+    }
+
+    /// The value of an argument that is a pointer which MPI only stores.
+    pub fn opaque_pointer(&self, argument: i64) -> u64 {
+        if self.is_lp64 { argument.cast_unsigned() } else { (argument as u32).into() }
+    }
+
+    pub fn write_pointer(&self, at: u32, value: impl Into<u64>) -> Result<()> {
+        let value = value.into().cast_signed();
+        if self.is_lp64 {
+            self.memory.write_i64(at, value)
+        } else {
+            self.memory.write_i32(at, value as i32)
+        }
     }
 
     /// Polls a future once, then busy-polls it if that is allowed. Returns `None` if it is still
@@ -244,7 +277,7 @@ impl<'a> CallContext<'a> {
     pub async fn call_guest(
         &mut self,
         function: u32,
-        args: &[Val],
+        args: &[CallbackArgument],
         returns_int: bool,
     ) -> Result<Option<i32>> {
         let table = guest::export(&mut self.caller, "__indirect_function_table");

@@ -1,7 +1,7 @@
 //! Links the MPI imports to their handlers, and passes errors to the program's error handler.
 //!
-//! Every `MPI_` and `PMPI_` function is linked. A call takes the first of these paths that can
-//! complete it:
+//! Every `MPI_` and `PMPI_` function is linked, and those that depend on the size of a pointer are
+//! linked for both sizes. A call takes the first of these paths that can complete it:
 //!
 //! 1. The fast path for short messages and local one-sided calls, which needs no [`CallContext`].
 //! 2. `try_complete`, which runs the handler synchronously and allocates no future.
@@ -15,7 +15,7 @@ use std::task::{Context, Poll};
 use faasm_instance::{Guest, InstanceState, checkpoint};
 use wasmtime::{Caller, FuncType, Linker, Val, ValType};
 
-use crate::abi::{self, AbiFunction, PassingMode};
+use crate::abi::{self, AbiFunction, LP64_SUFFIX, PassingMode};
 use crate::api;
 use crate::api::context::CallContext;
 use crate::api::fast_path::FastPath;
@@ -54,7 +54,7 @@ pub fn link(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
         let handler = *handlers.get(function.base_name).expect("every function has a handler");
         let consistency = api::io::ConsistencyPoint::of(function.base_name);
         let class = parking::class_of(function.base_name);
-        let import = MpiImport { function, handler, consistency, class };
+        let import = MpiImport { function, handler, consistency, class, is_lp64: false };
         for name in [function.name.to_owned(), format!("P{}", function.name)] {
             match import.handler {
                 MpiHandler::Time(time) => {
@@ -62,6 +62,10 @@ pub fn link(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
                 }
                 _ if import.is_all_i32() => import.link_typed(linker, &name)?,
                 _ => import.link_dynamic(linker, &name)?,
+            }
+            if function.has_lp64_form() {
+                let import = MpiImport { is_lp64: true, ..import };
+                import.link_dynamic(linker, &format!("{name}{LP64_SUFFIX}"))?;
             }
         }
     }
@@ -90,6 +94,8 @@ struct MpiImport {
     /// Which file writes must be flushed before the call.
     consistency: Option<api::io::ConsistencyPoint>,
     class: CallClass,
+    /// Whether this is the import for programs whose pointers have 8 bytes.
+    is_lp64: bool,
 }
 
 /// The state of a call whose handler has started.
@@ -107,12 +113,28 @@ impl MpiImport {
     /// an import is linked with static types, which is faster.
     fn is_all_i32(&self) -> bool {
         let mut parameters = self.function.parameters.iter();
-        parameters.all(|p| value_type(p.mode).is_i32()) && value_type(self.function.result).is_i32()
+        parameters.all(|parameter| self.value_type(parameter.mode).is_i32())
+            && self.value_type(self.function.result).is_i32()
+    }
+
+    fn value_type(&self, mode: PassingMode) -> ValType {
+        match mode {
+            PassingMode::Aint | PassingMode::Opaque if self.is_lp64 => ValType::I64,
+            PassingMode::Int | PassingMode::Address | PassingMode::Aint | PassingMode::Opaque => {
+                ValType::I32
+            }
+            PassingMode::Long => ValType::I64,
+            PassingMode::Double => ValType::F64,
+        }
+    }
+
+    fn fast_path(&self) -> Option<FastPath> {
+        let mut fast_paths = api::p2p::FAST_PATHS.iter().chain(api::rma::FAST_PATHS);
+        fast_paths.find(|row| row.0 == self.function.name).map(|row| row.1)
     }
 
     fn link_typed(self, linker: &mut Linker<InstanceState>, name: &str) -> wasmtime::Result<()> {
-        let mut fast_paths = api::p2p::FAST_PATHS.iter().chain(api::rma::FAST_PATHS);
-        let fast_path = fast_paths.find(|row| row.0 == self.function.name).map(|row| row.1);
+        let fast_path = self.fast_path();
         macro_rules! link {
             ($($n:literal => ($($value:ident)*),)*) => {
                 match self.function.parameters.len() {
@@ -151,15 +173,23 @@ impl MpiImport {
     }
 
     fn link_dynamic(self, linker: &mut Linker<InstanceState>, name: &str) -> wasmtime::Result<()> {
-        let types = self.function.parameters.iter().map(|parameter| value_type(parameter.mode));
-        let signature = FuncType::new(linker.engine(), types, [value_type(self.function.result)]);
-        linker.func_new_async("env", name, signature, move |caller, arguments, results| {
+        let types = self.function.parameters.iter().map(|it| self.value_type(it.mode));
+        let result = self.value_type(self.function.result);
+        let signature = FuncType::new(linker.engine(), types, [result]);
+        let fast_path = self.fast_path();
+        linker.func_new_async("env", name, signature, move |mut caller, arguments, results| {
             let values = arguments.iter().map(|value| match value {
                 Val::I32(value) => i64::from(*value),
                 Val::I64(value) => *value,
                 _ => 0,
             });
             let args = CallArguments::new(self.function, values);
+            if let Some((fast_path, narrow)) = fast_path.zip(args.narrow())
+                && self.try_fast_path(fast_path, &mut caller, &narrow)
+            {
+                results[0] = Val::I32(0);
+                return Box::new(std::future::ready(Ok(())));
+            }
             Box::new(async move {
                 let code = Pin::from(self.dispatch(caller, args)).await?;
                 if let Some(result) = results.first_mut() {
@@ -178,8 +208,7 @@ impl MpiImport {
         mut caller: Caller<'a, InstanceState>,
         arguments: &[i32],
     ) -> ImportFuture<'a> {
-        if fast_path.is_some_and(|fast_path| fast_path(&mut caller, arguments)) {
-            caller.data_mut().inspection.operation.function = Some(self.function.name);
+        if fast_path.is_some_and(|it| self.try_fast_path(it, &mut caller, arguments)) {
             return Box::new(Succeeded);
         }
         let args =
@@ -187,9 +216,23 @@ impl MpiImport {
         self.dispatch(caller, args)
     }
 
+    #[inline]
+    fn try_fast_path(
+        &self,
+        fast_path: FastPath,
+        caller: &mut Caller<'_, InstanceState>,
+        arguments: &[i32],
+    ) -> bool {
+        let is_complete = fast_path(caller, arguments);
+        if is_complete {
+            caller.data_mut().inspection.operation.function = Some(self.function.name);
+        }
+        is_complete
+    }
+
     /// Runs a call, synchronously if it does not need to wait.
     fn dispatch(self, caller: Caller<'_, InstanceState>, args: CallArguments) -> ImportFuture<'_> {
-        let mut cx = match CallContext::begin(caller, self.function.name) {
+        let mut cx = match CallContext::begin(caller, self.function.name, self.is_lp64) {
             Ok(cx) => cx,
             Err(error) => return Box::new(std::future::ready(Err(into_trap(error)))),
         };
@@ -310,14 +353,6 @@ impl MpiImport {
         };
         cx.end();
         code
-    }
-}
-
-fn value_type(mode: PassingMode) -> ValType {
-    match mode {
-        PassingMode::Int | PassingMode::Address | PassingMode::Aint => ValType::I32,
-        PassingMode::Long => ValType::I64,
-        PassingMode::Double => ValType::F64,
     }
 }
 

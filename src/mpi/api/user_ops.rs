@@ -5,9 +5,9 @@
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
+use faasm_instance::CallbackArgument;
 use faasm_wire::function::FunctionSettings;
 use parking_lot::Mutex;
-use wasmtime::Val;
 
 use crate::api::context::CallContext;
 use crate::api::types;
@@ -161,7 +161,7 @@ async fn call_user_function(
     }
     memory.write(at + 8, &handle.to_le_bytes())?;
     #[allow(clippy::cast_possible_truncation, reason = "addresses have 32 bits")]
-    let address = |at: u64| Val::I32((at as u32).cast_signed());
+    let address = |at: u64| CallbackArgument::address(at as u32);
     let args = [address(input.address), address(inout.address), address(at), address(at + 8)];
     cx.call_guest(op.function, &args, false).await.map(drop)
 }

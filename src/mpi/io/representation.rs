@@ -26,7 +26,7 @@ pub struct UserDatarep {
     pub read_function: u32,
     pub write_function: u32,
     pub extent_function: u32,
-    pub extra_state: u32,
+    pub extra_state: u64,
     /// Whether the conversion functions take an `MPI_Count`.
     pub large: bool,
     /// The results of the extent function so far.

@@ -68,8 +68,11 @@ fn classify_integer(handle: i32) -> Option<(TypeClass, ElementLayout)> {
         | c::MPI_INT64_T
         | c::MPI_COUNT
         | c::MPI_OFFSET
-        | BasicType::FORTRAN_AINT => (CInteger, ElementLayout::I64),
-        c::MPI_UNSIGNED_LONG_LONG | c::MPI_UINT64_T => (CInteger, ElementLayout::U64),
+        | BasicType::WIDE_LONG
+        | BasicType::WIDE_AINT => (CInteger, ElementLayout::I64),
+        c::MPI_UNSIGNED_LONG_LONG | c::MPI_UINT64_T | BasicType::WIDE_UNSIGNED_LONG => {
+            (CInteger, ElementLayout::U64)
+        }
         c::MPI_INTEGER1 => (FInteger, ElementLayout::I8),
         c::MPI_INTEGER2 => (FInteger, ElementLayout::I16),
         c::MPI_INTEGER | c::MPI_INTEGER4 => (FInteger, ElementLayout::I32),
@@ -107,7 +110,7 @@ fn classify_other(handle: i32) -> Option<(TypeClass, ElementLayout)> {
         c::MPI_DOUBLE_INT => (Pair, ElementLayout::F64I32),
         c::MPI_LONG_INT | c::MPI_2INT | c::MPI_2INTEGER => (Pair, ElementLayout::I32I32),
         c::MPI_SHORT_INT => (Pair, ElementLayout::I16I32),
-        BasicType::LONG_LONG_PAIR => (Pair, ElementLayout::I64I32),
+        BasicType::LONG_LONG_PAIR | BasicType::WIDE_LONG_INT => (Pair, ElementLayout::I64I32),
         c::MPI_LONG_DOUBLE_INT => (Pair, ElementLayout::F128I32),
         c::MPI_2REAL => (Pair, ElementLayout::F32F32),
         c::MPI_2DOUBLE_PRECISION => (Pair, ElementLayout::F64F64),

@@ -1,5 +1,5 @@
-//! The predefined datatypes, with their sizes and alignments in the wasm32 C ABI and their sizes in
-//! external32.
+//! The predefined datatypes, with their sizes and alignments in memory and their sizes in
+//! external32. Those that depend on the ABI have a handle for each.
 
 use std::sync::OnceLock;
 
@@ -82,10 +82,22 @@ const PAIRS: &[BasicTypeRow] = &pairs![
     MPI_2INTEGER 8 4 (MPI_INTEGER MPI_INTEGER),
 ];
 
-/// `MPI_AINT` as Fortran names it. `INTEGER(KIND=MPI_ADDRESS_KIND)` has 8 bytes, unlike `MPI_Aint`,
-/// so it needs a datatype of its own. The standard's ABI does not use this handle.
-const FORTRAN_AINT: &[BasicTypeRow] =
-    &[BasicTypeRow { handle: BasicType::FORTRAN_AINT, ..plain![MPI_AINT 8][0] }];
+/// The datatypes that are wider with LP64. The standard's ABI does not use their handles.
+const LP64: &[BasicTypeRow] = &[
+    BasicTypeRow { handle: BasicType::WIDE_AINT, ..plain![MPI_AINT 8][0] },
+    BasicTypeRow { handle: BasicType::WIDE_LONG, external: 4, ..plain![MPI_LONG 8][0] },
+    BasicTypeRow {
+        handle: BasicType::WIDE_UNSIGNED_LONG,
+        external: 4,
+        ..plain![MPI_UNSIGNED_LONG 8][0]
+    },
+    BasicTypeRow {
+        handle: BasicType::WIDE_LONG_INT,
+        external: 8,
+        pair: Some((BasicType::WIDE_LONG, c::MPI_INT)),
+        ..pairs![MPI_LONG_INT 12 8 (MPI_LONG MPI_INT)][0]
+    },
+];
 
 /// The datatypes that have a different size in external32.
 const RESIZED_IN_EXTERNAL32: &[BasicTypeRow] = &[
@@ -101,7 +113,7 @@ const LONG_LONG_PAIR: &[BasicTypeRow] = &[BasicTypeRow {
 }];
 
 const ROWS: [&[BasicTypeRow]; 6] =
-    [PLAIN, COMPLEX, PAIRS, FORTRAN_AINT, LONG_LONG_PAIR, RESIZED_IN_EXTERNAL32];
+    [PLAIN, COMPLEX, PAIRS, LP64, LONG_LONG_PAIR, RESIZED_IN_EXTERNAL32];
 
 fn row(handle: i32) -> Option<&'static BasicTypeRow> {
     static ALL: OnceLock<Vec<Option<BasicTypeRow>>> = OnceLock::new();
@@ -120,8 +132,12 @@ fn row(handle: i32) -> Option<&'static BasicTypeRow> {
 }
 
 impl BasicType {
-    /// The handle that `sdk/fortran/mpi` gives to `MPI_AINT`.
-    pub const FORTRAN_AINT: i32 = 0x204;
+    /// The handles that `mpi.h` uses with LP64. Fortran uses the first with both ABIs, because
+    /// `INTEGER(KIND=MPI_ADDRESS_KIND)` always has 8 bytes.
+    pub const WIDE_AINT: i32 = 0x204;
+    pub const WIDE_LONG: i32 = 0x205;
+    pub const WIDE_UNSIGNED_LONG: i32 = 0x206;
+    pub const WIDE_LONG_INT: i32 = 0x22f;
     /// The handle that mpi4py gives to `MPI_LONG_INT`.
     pub const LONG_LONG_PAIR: i32 = 0x22e;
 
@@ -170,12 +186,12 @@ impl BasicType {
     /// Returns the predefined pair of these value and index types, if there is one.
     pub fn pair_of(value: Self, index: Self) -> Option<Self> {
         let pair = Some((value.0, index.0));
-        PAIRS.iter().find(|row| row.pair == pair).map(|row| Self(row.handle))
+        PAIRS.iter().chain(LP64).find(|row| row.pair == pair).map(|row| Self(row.handle))
     }
 
-    /// Whether the value must be sign-extended in external32. Only `MPI_AINT` is wider there.
+    /// Whether the value is signed, and has another size in external32.
     pub(super) fn is_sign_extended(self) -> bool {
-        self.0 == c::MPI_AINT
+        matches!(self.0, c::MPI_AINT | Self::WIDE_LONG)
     }
 }
 
@@ -200,16 +216,13 @@ mod tests {
     #[test]
     fn every_standard_datatype_exists_with_its_name() {
         let named = named();
-        assert_eq!(
-            named.len() + FORTRAN_AINT.len() + LONG_LONG_PAIR.len(),
-            BasicType::all().count()
-        );
+        assert_eq!(named.len() + LP64.len() + LONG_LONG_PAIR.len(), BasicType::all().count());
         for (name, handle) in named {
             let basic =
                 BasicType::from_handle(handle).unwrap_or_else(|| panic!("{name} is not there"));
             assert_eq!(basic.name(), name);
         }
-        for wrong in [0, -1, c::MPI_DATATYPE_NULL, 0x206, 0x300, i32::MAX, i32::MIN] {
+        for wrong in [0, -1, c::MPI_DATATYPE_NULL, 0x211, 0x300, i32::MAX, i32::MIN] {
             assert_eq!(BasicType::from_handle(wrong), None);
         }
     }
@@ -224,7 +237,8 @@ mod tests {
         }
         let sizes = [
             (c::MPI_AINT, 4),
-            (BasicType::FORTRAN_AINT, 8),
+            (BasicType::WIDE_AINT, 8),
+            (BasicType::WIDE_LONG, 8),
             (BasicType::LONG_LONG_PAIR, 12),
             (c::MPI_LONG, 4),
             (c::MPI_UNSIGNED_LONG, 4),

@@ -159,7 +159,8 @@ pub fn decode(basic: BasicType, from: &[u8], into: &mut [u8]) {
         return into.copy_from_slice(from);
     }
     for (from, into) in from.chunks_exact(external).zip(into.chunks_exact_mut(native)) {
-        into.fill(0);
+        let negative = basic.is_sign_extended() && from.first().is_some_and(|byte| *byte >= 0x80);
+        into.fill(if negative { 0xff } else { 0 });
         into.iter_mut().zip(from.iter().rev()).for_each(|(to, byte)| *to = *byte);
     }
 }
@@ -188,6 +189,7 @@ mod tests {
             &[0xff, 255, 255, 255, 255, 255, 255, 0xfe],
         );
         assert_round_trip(c::MPI_AINT, &[2, 1, 0, 0x7f], &[0, 0, 0, 0, 0x7f, 0, 1, 2]);
+        assert_round_trip(BasicType::WIDE_LONG, &(-2_i64).to_le_bytes(), &(-2_i32).to_be_bytes());
         assert_round_trip(c::MPI_WCHAR, &[0x34, 0x12, 0, 0], &[0x12, 0x34]);
         assert_round_trip(c::MPI_C_COMPLEX, &[1, 2, 3, 4, 5, 6, 7, 8], &[4, 3, 2, 1, 8, 7, 6, 5]);
         let long: Vec<u8> = (0..16).collect();

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use faasm::mpi::abi::{AbiFunction, AbiParameter, HandleKind, PassingMode, functions};
+use faasm::mpi::abi::{AbiParameter, HandleKind, LP64_SUFFIX, PassingMode, functions};
 use faasm_testkit::ranks::Ranks;
 
 /// Functions that terminate the rank or free its memory. Other tests cover them.
@@ -47,15 +47,17 @@ const WAITS: &[&str] = &[
     "MPI_Win_wait",
 ];
 
-fn c_type(pass: PassingMode) -> &'static str {
+/// The program has 32-bit pointers, and also calls the imports that are meant for LP64.
+fn c_type(pass: PassingMode, is_lp64: bool) -> &'static str {
     match pass {
-        PassingMode::Int | PassingMode::Address | PassingMode::Aint => "int",
+        PassingMode::Aint | PassingMode::Opaque if is_lp64 => "long long",
+        PassingMode::Int | PassingMode::Address | PassingMode::Aint | PassingMode::Opaque => "int",
         PassingMode::Long => "long long",
         PassingMode::Double => "double",
     }
 }
 
-fn argument(parameter: &AbiParameter) -> String {
+fn argument(parameter: &AbiParameter, is_lp64: bool) -> String {
     let kinds = [
         HandleKind::Comm,
         HandleKind::Group,
@@ -80,7 +82,8 @@ fn argument(parameter: &AbiParameter) -> String {
         (None, PassingMode::Address) if parameter.name.ends_with("_fn") => {
             format!("function(\"{}\")", parameter.name)
         }
-        (None, PassingMode::Address) => "address()".to_owned(),
+        (None, PassingMode::Aint | PassingMode::Opaque) if is_lp64 => "large()".to_owned(),
+        (None, PassingMode::Address | PassingMode::Opaque) => "address()".to_owned(),
         (None, PassingMode::Long) => "large()".to_owned(),
         (None, _) => "number()".to_owned(),
     }
@@ -88,23 +91,27 @@ fn argument(parameter: &AbiParameter) -> String {
 
 /// Generates a C function that makes the nth call.
 fn calls() -> String {
-    let called: Vec<&AbiFunction> =
-        functions().iter().filter(|function| !EXCLUDED.contains(&function.base_name)).collect();
+    let included = functions().iter().filter(|function| !EXCLUDED.contains(&function.base_name));
+    let lp64 = included.clone().filter(|function| function.has_lp64_form()).map(|it| (it, true));
+    let called: Vec<_> = included.map(|function| (function, false)).chain(lp64).collect();
     let (mut declared, mut made, mut waits) = (String::new(), String::new(), String::new());
-    let names: Vec<_> = called.iter().map(|function| format!("\"{}\"", function.name)).collect();
-    for (at, function) in called.iter().enumerate() {
+    let names: Vec<_> =
+        called.iter().map(|(function, _)| format!("\"{}\"", function.name)).collect();
+    for (at, &(function, is_lp64)) in called.iter().enumerate() {
+        let suffix = if is_lp64 { LP64_SUFFIX } else { "" };
         // Some are called by their profiling name.
-        let name = format!("{}{}", ["", "P"][at % 2], function.name);
-        let types: Vec<_> = function.parameters.iter().map(|p| c_type(p.mode)).collect();
+        let name = format!("{}{}{suffix}", ["", "P"][at % 2], function.name);
+        let types: Vec<_> = function.parameters.iter().map(|p| c_type(p.mode, is_lp64)).collect();
         let types = if types.is_empty() { "void".to_owned() } else { types.join(", ") };
         writeln!(
             declared,
             "__attribute__((import_module(\"env\"), import_name(\"{name}\")))\n\
              extern {} raw_{at}({types});",
-            c_type(function.result)
+            c_type(function.result, is_lp64)
         )
         .unwrap();
-        let arguments: Vec<_> = function.parameters.iter().map(argument).collect();
+        let arguments: Vec<_> =
+            function.parameters.iter().map(|it| argument(it, is_lp64)).collect();
         // A function without a handle that could be invalid is called only where it may block.
         let handles = function.parameters.iter().any(|parameter| parameter.handle.is_some());
         let may = if handles { "" } else { "if (!wary) " };
@@ -134,7 +141,7 @@ fn hostile() -> Bytes {
     std::fs::write(directory.path().join("calls.h"), calls()).expect("the calls are written");
     let module = directory.path().join("hostile.wasm");
     let output = Command::new(root.join("sdk/c/faasm-mpicc"))
-        .args(["-Wall", "-Werror", "-O1", "-I"])
+        .args(["-milp32", "-Wall", "-Werror", "-O1", "-I"])
         .arg(directory.path())
         .arg("-o")
         .args([&module, &root.join("tests/guests/mpi/hostile.c")])

@@ -194,6 +194,9 @@ fn displaced_block(
     datatype: Datatype,
 ) -> Result<MemorySpan> {
     let span = checked_span(cx, address, count, datatype)?;
+    if cx.is_lp64() && span.bytes() > 0 && u32::try_from(displacement.unsigned_abs()).is_err() {
+        return error(c::MPI_ERR_DISP, "a displacement is outside the 4 GiB address space");
+    }
     Ok(MemorySpan { address: span.address.wrapping_add_signed(displacement), ..span })
 }
 
@@ -203,8 +206,8 @@ fn read_counts_and_displacements<T>(
     block_count: u32,
 ) -> Result<(Vec<i64>, Vec<i64>)> {
     let counts = read_array(cx, vector.counts, block_count, vector.large)?;
-    // Displacements are `int` or `MPI_Aint`, both of which have 32 bits.
-    Ok((counts, read_array(cx, vector.displacements, block_count, false)?))
+    // Only a function whose displacements are `MPI_Aint` has a form for LP64.
+    Ok((counts, read_array(cx, vector.displacements, block_count, cx.is_lp64())?))
 }
 
 /// Reads an array of integers, which have 64 bits if `wide` is set and 32 bits otherwise.

@@ -19,7 +19,8 @@ pub fn create(
              MPI_COMM_DUP_FN; link with --table-base=16, as faasm-mpicc does",
         ));
     }
-    match cx.rank().attributes.keys.create(owner, args.copy_fn, args.delete_fn, args.extra_state) {
+    let extra_state = cx.opaque_pointer(args.extra_state);
+    match cx.rank().attributes.keys.create(owner, args.copy_fn, args.delete_fn, extra_state) {
         Some(number) => cx.memory().write_i32(address, number),
         None => error(c::MPI_ERR_NO_MEM, "too many attribute keys; free those that are unused"),
     }

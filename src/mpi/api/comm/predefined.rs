@@ -57,7 +57,7 @@ async fn get(cx: &mut CallContext<'_>, args: MPI_Comm_get_attr, value: i32) -> R
     let index = index.expect("only predefined keys have a predefined value");
     let value_address = block + u32::try_from(index * 4).unwrap_or(0);
     cx.memory().write_i32(value_address, value)?;
-    cx.memory().write_i32(output, value_address.cast_signed())?;
+    cx.write_pointer(output, value_address)?;
     cx.memory().write_i32(flag, 1)
 }
 

@@ -53,7 +53,7 @@ fn read_argv(cx: &CallContext<'_>, argv: u32, remaining: &mut usize) -> Result<V
     if argv == 0 {
         return Ok(args);
     }
-    for at in (argv..=u32::MAX).step_by(4) {
+    for at in (argv..=u32::MAX).step_by(cx.pointer_bytes() as usize) {
         match cx.memory().read_i32(at)?.cast_unsigned() {
             0 => break,
             address => args.push(read_text(cx, address, remaining)?),

@@ -50,8 +50,10 @@ fn read_commands(
         return error(c::MPI_ERR_ARG, "invalid number of commands: 0");
     }
     let array = |address| cx.memory().read_array(address, count, false);
-    let argvs = if args.array_of_argv == 0 { vec![0; count] } else { array(args.array_of_argv)? };
-    let commands = array(args.array_of_commands)?;
+    let pointers = |address| cx.memory().read_array(address, count, cx.is_lp64());
+    let argvs =
+        if args.array_of_argv == 0 { vec![0; count] } else { pointers(args.array_of_argv)? };
+    let commands = pointers(args.array_of_commands)?;
     let (sizes, infos) = (array(args.array_of_maxprocs)?, array(args.array_of_info)?);
     let command = |at: usize| {
         let (command, argv, info) = (commands[at] as u32, argvs[at] as u32, infos[at] as i32);

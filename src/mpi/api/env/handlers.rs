@@ -1,7 +1,7 @@
 //! Error handlers: their handles, and their invocation.
 
+use faasm_instance::CallbackArgument;
 use faasm_instance::{PeerFailure, RankEvent};
-use wasmtime::Val;
 
 use super::error_subject::ErrorSubject::{self, Comm, File, Session, Win};
 use crate::abi::{AbiFunction, HandleKind};
@@ -142,7 +142,7 @@ async fn call_user_handler(
     };
     cx.memory().write_i32(scratch, object)?;
     cx.memory().write_i32(scratch + 4, code)?;
-    let args = [Val::I32(scratch.cast_signed()), Val::I32((scratch + 4).cast_signed())];
+    let args = [scratch, scratch + 4].map(CallbackArgument::address);
     cx.call_guest(function, &args, false).await?;
     // A nested handler call may have left its own scratch memory.
     match cx.rank().env.handlers.scratch.replace(scratch) {

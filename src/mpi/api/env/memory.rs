@@ -21,13 +21,13 @@ async fn alloc(cx: &mut CallContext<'_>, args: MPI_Alloc_mem) -> Result<()> {
     let align = alignment(&super::info::hints(cx, args.info)?);
     let padding = if align > DEFAULT_ALIGNMENT { align } else { 0 };
     let size = u32::try_from(args.size).ok().and_then(|size| size.max(1).checked_add(padding));
-    let Some(size) = size else { return out_of_memory(args.size.into()) };
-    let Some(pointer) = cx.malloc(size).await? else { return out_of_memory(args.size.into()) };
+    let Some(size) = size else { return out_of_memory(args.size) };
+    let Some(pointer) = cx.malloc(size).await? else { return out_of_memory(args.size) };
     let aligned = if padding == 0 { pointer } else { pointer.next_multiple_of(align) };
     if aligned != pointer {
         cx.rank().env.aligned_allocations.insert(aligned, pointer);
     }
-    cx.memory().write_i32(args.baseptr, aligned.cast_signed())
+    cx.write_pointer(args.baseptr, aligned)
 }
 
 async fn free(cx: &mut CallContext<'_>, args: MPI_Free_mem) -> Result<()> {

@@ -41,12 +41,16 @@ fn hw_resource_info(cx: &mut CallContext<'_>, args: MPI_Get_hw_resource_info) ->
 }
 
 fn abi_version(cx: &mut CallContext<'_>, args: MPI_Abi_get_version) -> Result<()> {
-    cx.memory().write_i32(args.abi_major, c::MPI_ABI_VERSION)?;
-    cx.memory().write_i32(args.abi_minor, c::MPI_ABI_SUBVERSION)
+    // With 8-byte pointers, handles are integers, which the standard's ABI does not allow.
+    let (major, minor) =
+        if cx.is_lp64() { (-1, -1) } else { (c::MPI_ABI_VERSION, c::MPI_ABI_SUBVERSION) };
+    cx.memory().write_i32(args.abi_major, major)?;
+    cx.memory().write_i32(args.abi_minor, minor)
 }
 
 fn abi_info(cx: &mut CallContext<'_>, args: MPI_Abi_get_info) -> Result<()> {
-    let sizes = [("mpi_aint_size", "4"), ("mpi_count_size", "8"), ("mpi_offset_size", "8")];
+    let aint = cx.pointer_bytes().to_string();
+    let sizes = [("mpi_aint_size", &*aint), ("mpi_count_size", "8"), ("mpi_offset_size", "8")];
     let hints = sizes.map(|(key, value)| (key.into(), value.into())).into();
     info::write_info(cx, args.info, hints)
 }

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
+use faasm_instance::CallbackArgument::{self, Int, Long, Pointer};
 use parking_lot::Mutex;
-use wasmtime::Val;
 
 use crate::api::context::CallContext;
 use crate::arguments::*;
@@ -55,6 +55,7 @@ pub fn register(cx: &mut CallContext<'_>, args: MPI_Register_datarep) -> Result<
     if args.dtype_file_extent_fn == 0 {
         return error(c::MPI_ERR_ARG, "`dtype_file_extent_fn` is a null pointer");
     }
+    let extra_state = cx.opaque_pointer(args.extra_state);
     let datareps = &mut cx.rank().io.datareps;
     if datareps.len() >= MAX_DATAREPS {
         let reason = format!("too many data representations (the maximum is {MAX_DATAREPS})");
@@ -65,7 +66,7 @@ pub fn register(cx: &mut CallContext<'_>, args: MPI_Register_datarep) -> Result<
         read_function: args.read_conversion_fn,
         write_function: args.write_conversion_fn,
         extent_function: args.dtype_file_extent_fn,
-        extra_state: args.extra_state,
+        extra_state,
         large: args.large,
         extents: Mutex::default(),
     }));
@@ -83,9 +84,11 @@ pub async fn load_extents(
     let mut missing = Vec::from_iter(scalar_types(datatype));
     missing.retain(|basic| !user.extents.lock().contains_key(basic));
     for basic in missing {
-        let address = allocate(cx, 4).await?;
-        cx.memory().write_i32(address, 0)?;
-        let args = [Val::I32(basic.handle()), pointer(address), pointer(user.extra_state)];
+        let address = allocate(cx, 8).await?;
+        // An `MPI_Aint` may have 8 bytes, but the extent of a predefined datatype fits the first 4.
+        cx.memory().write_i64(address, 0)?;
+        let output = CallbackArgument::address(address);
+        let args = [Int(basic.handle()), output, Pointer(user.extra_state)];
         let code = cx.call_guest(user.extent_function, &args, true).await?;
         let extent = cx.memory().read_i32(address)?;
         cx.free(address).await?;
@@ -204,19 +207,15 @@ impl UserConversion {
         (position, count): (u64, u64),
     ) -> Result<()> {
         let args = [
-            pointer(buffer),
-            Val::I32(self.datatype),
-            if self.user.large { Val::I64(count.cast_signed()) } else { Val::I32(count as i32) },
-            pointer(scratch),
-            Val::I64(position.cast_signed()),
-            pointer(self.user.extra_state),
+            CallbackArgument::address(buffer),
+            Int(self.datatype),
+            if self.user.large { Long(count.cast_signed()) } else { Int(count as i32) },
+            CallbackArgument::address(scratch),
+            Long(position.cast_signed()),
+            Pointer(self.user.extra_state),
         ];
         check_code(cx.call_guest(self.function, &args, true).await?, "conversion")
     }
-}
-
-fn pointer(address: u32) -> Val {
-    Val::I32(address.cast_signed())
 }
 
 fn check_code(code: Option<i32>, function: &str) -> Result<()> {

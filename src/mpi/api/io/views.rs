@@ -108,7 +108,7 @@ pub async fn get_type_extent(
     let datatype = types::any_datatype(cx, args.datatype)?;
     datarep::load_extents(cx, &view.representation, &datatype).await?;
     let extent = view.representation.file_layout(&datatype, &cx.rank().io.layout_budget)?.extent();
-    match args.large {
+    match args.large || cx.is_lp64() {
         true => cx.memory().write_i64(args.extent, extent),
         false => cx.memory().write_i32(args.extent, extent.try_into().unwrap_or(c::MPI_UNDEFINED)),
     }

@@ -208,7 +208,7 @@ pub async fn detach(
     let pending = cx.rank().p2p.buffers.get(owner)?.pending_requests();
     cx.wait_or_stop(&[], all_done(pending)).await?;
     let Some(buffer) = cx.rank().p2p.buffers.by_owner.remove(&owner) else { return Ok(()) };
-    cx.memory().write_i32(buffer_addr, buffer.address.cast_signed())?;
+    cx.write_pointer(buffer_addr, buffer.address)?;
     // The size that was passed with `MPI_BUFFER_AUTOMATIC` is ignored.
     let size = if buffer.is_automatic() { 0 } else { buffer.size };
     write_count(cx, size_addr, Some(size), large)

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use wasmtime::Val;
+use faasm_instance::CallbackArgument;
 
 use crate::api::context::CallContext;
 use crate::arguments::*;
@@ -24,7 +24,7 @@ pub struct GeneralizedRequest {
     free: u32,
     cancel: u32,
     /// The `extra_state` argument of the callbacks.
-    extra_state: u32,
+    extra_state: u64,
     /// Completed by `MPI_Grequest_complete`.
     pub done: Arc<RankRequest>,
     /// Whether `MPI_Request_free` has been called.
@@ -44,7 +44,7 @@ pub fn start(cx: &mut CallContext<'_>, args: MPI_Grequest_start) -> Result<()> {
         query: args.query_fn,
         free: args.free_fn,
         cancel: args.cancel_fn,
-        extra_state: args.extra_state,
+        extra_state: cx.opaque_pointer(args.extra_state),
         done: RankRequest::pending(),
         freed: AtomicBool::new(false),
     };
@@ -77,7 +77,7 @@ pub async fn query(
         return error(c::MPI_ERR_NO_MEM, "failed to allocate program memory for a status");
     };
     write_status(cx.memory(), address, &RequestStatus::EMPTY, true)?;
-    let code = call(cx, request.query, &[request.extra_state, address]).await?;
+    let code = call(cx, request.query, &[request.extra_state, address.into()]).await?;
     let status = read_status(cx.memory(), address)?;
     cx.free(address).await?;
     Ok(RequestStatus { error: code, ..status })
@@ -108,12 +108,12 @@ pub async fn release(
 
 /// Calls the cancel callback.
 pub async fn cancel(cx: &mut CallContext<'_>, request: &GeneralizedRequest) -> Result<()> {
-    let complete = u32::from(request.done.is_done());
+    let complete = u64::from(request.done.is_done());
     callback_result(call(cx, request.cancel, &[request.extra_state, complete]).await?)
 }
 
-async fn call(cx: &mut CallContext<'_>, function: u32, args: &[u32]) -> Result<i32> {
-    let args: Vec<Val> = args.iter().map(|arg| Val::I32(arg.cast_signed())).collect();
+async fn call(cx: &mut CallContext<'_>, function: u32, args: &[u64]) -> Result<i32> {
+    let args: Vec<_> = args.iter().copied().map(CallbackArgument::Pointer).collect();
     Ok(cx.call_guest(function, &args, true).await?.unwrap_or(c::MPI_SUCCESS))
 }
 

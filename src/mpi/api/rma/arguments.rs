@@ -27,7 +27,7 @@ pub enum OperationCall {
 pub struct TargetArguments {
     pub win: i32,
     pub rank: i32,
-    displacement: i32,
+    displacement: i64,
 }
 
 impl OperationCall {
@@ -183,11 +183,15 @@ fn locate_target(
     operation: &mut Operation,
     window: &RankWindow,
     target: u32,
-    displacement: i32,
+    displacement: i64,
 ) -> Result<()> {
     if window.flavor == Flavor::Dynamic {
-        // The displacement is an address, which is negative as an `MPI_Aint` above 2 GiB.
-        operation.target.address = displacement.cast_unsigned().into();
+        // The displacement is an address, which is negative as a 4-byte `MPI_Aint` above 2 GiB.
+        let narrow = i32::try_from(displacement).map(i32::cast_unsigned);
+        let Ok(address) = narrow.or_else(|_| u32::try_from(displacement)) else {
+            return error(c::MPI_ERR_RMA_RANGE, format!("invalid address {displacement:#x}"));
+        };
+        operation.target.address = address.into();
         operation.needs_verification = true;
         return Ok(());
     }
@@ -195,8 +199,8 @@ fn locate_target(
         return error(c::MPI_ERR_DISP, format!("invalid displacement {displacement}"));
     };
     let memory = window.members[target as usize];
-    let offset = displacement * u64::from(memory.displacement_unit);
-    operation.target.address = u64::from(memory.base) + offset;
+    let offset = displacement.saturating_mul(memory.displacement_unit.into());
+    operation.target.address = offset.saturating_add(memory.base.into());
     if operation.bytes == 0 {
         return Ok(());
     }

@@ -39,7 +39,7 @@ impl WindowArguments {
     fn parse(
         cx: &mut CallContext<'_>,
         flavor: Flavor,
-        (size, unit): (i32, i32),
+        (size, unit): (i64, i64),
         (info, comm): (i32, i32),
         output: u32,
     ) -> Result<Self> {
@@ -85,7 +85,7 @@ pub async fn allocate(
 ) -> Result<()> {
     let size = (args.size, args.disp_unit);
     let arguments = WindowArguments::parse(cx, flavor, size, (args.info, args.comm), args.win)?;
-    cx.memory().write_i32(args.baseptr, 0)?;
+    cx.write_pointer(args.baseptr, 0_u32)?;
     let endpoint = &cx.rank().endpoint;
     let home_of = |rank| endpoint.home_of(rank, arguments.parent.group.members());
     let is_local = |rank: &u32| home_of(*rank) == home_of(endpoint.rank());
@@ -95,7 +95,7 @@ pub async fn allocate(
         return error(c::MPI_ERR_RMA_SHARED, reason);
     }
     let base = build(cx, arguments).await?;
-    cx.memory().write_i32(args.baseptr, base.cast_signed())
+    cx.write_pointer(args.baseptr, base)
 }
 
 /// Fails unless a range is within the program's memory.

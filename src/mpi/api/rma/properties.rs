@@ -19,11 +19,11 @@ const INDIRECT_KEYS: [i32; 4] =
 pub async fn get_attribute(cx: &mut CallContext<'_>, args: MPI_Win_get_attr) -> Result<()> {
     let (handle, key) = (args.win, args.keyval);
     let value = match INDIRECT_KEYS.iter().position(|known| *known == key) {
-        Some(index) => store_attributes(cx, handle).await? + 4 * index as u32,
+        Some(index) => store_attributes(cx, handle).await? + cx.pointer_bytes() * index as u32,
         None if key == c::MPI_WIN_BASE => cx.rank().rma.window(handle)?.storage.base(),
         None => return attributes::get_window_attribute(cx, args),
     };
-    cx.memory().write_i32(args.attribute_val, value.cast_signed())?;
+    cx.write_pointer(args.attribute_val, value)?;
     cx.memory().write_i32(args.flag, 1)
 }
 
@@ -40,10 +40,12 @@ async fn store_attributes(cx: &mut CallContext<'_>, handle: i32) -> Result<u32> 
         window.flavor.constant().into(),
         c::MPI_WIN_UNIFIED.into(),
     ];
-    let allocated = cx.malloc(4 * INDIRECT_KEYS.len() as u32).await?.ok_or_else(|| {
-        MpiError::new(c::MPI_ERR_NO_MEM, "failed to allocate program memory for attributes")
-    })?;
-    cx.memory().write_array(allocated, &values, false)?;
+    // Each gets the space of the first, which is an `MPI_Aint`.
+    let allocated =
+        cx.malloc(cx.pointer_bytes() * INDIRECT_KEYS.len() as u32).await?.ok_or_else(|| {
+            MpiError::new(c::MPI_ERR_NO_MEM, "failed to allocate program memory for attributes")
+        })?;
+    cx.memory().write_array(allocated, &values, cx.is_lp64())?;
     // Another thread may have stored them meanwhile.
     let address = *cx.rank().rma.window(handle)?.attribute_values.get_or_insert(allocated);
     if address != allocated {
@@ -107,11 +109,16 @@ pub fn shared_query(cx: &mut CallContext<'_>, args: MPI_Win_shared_query) -> Res
     let first_with_memory = || (0..window.comm.group.size()).find(|rank| size_of(*rank) > 0);
     let rank = window.target(args.rank)?.or_else(first_with_memory).unwrap_or(0);
     let unit = window.members[rank as usize].displacement_unit;
-    let outputs = [size_of(rank), unit, address_of(rank).unwrap_or(0)];
-    [args.size, args.disp_unit, args.baseptr]
-        .into_iter()
-        .zip(outputs)
-        .try_for_each(|(at, value)| cx.memory().write_i32(at, value.cast_signed()))
+    let address = address_of(rank).unwrap_or(0);
+    let size = size_of(rank);
+    // An `MPI_Aint` has the size of a pointer. Only the large-count form returns the unit as one.
+    cx.write_pointer(args.size, size)?;
+    if args.large {
+        cx.write_pointer(args.disp_unit, unit)?;
+    } else {
+        cx.memory().write_i32(args.disp_unit, unit.cast_signed())?;
+    }
+    cx.write_pointer(args.baseptr, address)
 }
 
 pub fn attach(cx: &mut CallContext<'_>, args: MPI_Win_attach) -> Result<()> {

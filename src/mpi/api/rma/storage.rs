@@ -52,8 +52,8 @@ pub enum WindowStorage {
 
 impl WindowStorage {
     pub async fn allocate(cx: &mut CallContext<'_>, size: u32, alignment: u32) -> Result<Self> {
-        let allocation =
-            cx.malloc(size + alignment).await?.ok_or_else(|| no_memory(size.into()))?;
+        let padded = size.checked_add(alignment).ok_or_else(|| no_memory(size.into()))?;
+        let allocation = cx.malloc(padded).await?.ok_or_else(|| no_memory(size.into()))?;
         Ok(Self::Heap { allocation, base: allocation.next_multiple_of(alignment) })
     }
 

@@ -35,7 +35,7 @@ pub fn indexed(cx: &mut CallContext<'_>, args: MPI_Type_indexed) -> Result<()> {
 
 pub fn hindexed(cx: &mut CallContext<'_>, args: MPI_Type_create_hindexed) -> Result<()> {
     let lengths = read_array(cx, args.array_of_blocklengths, args.count, args.large)?;
-    let displacements = read_array(cx, args.array_of_displacements, args.count, args.large)?;
+    let displacements = read_offsets(cx, args.array_of_displacements, args.count, args.large)?;
     let recipe = TypeRecipe::Hindexed { lengths, displacements };
     derive(cx, recipe, args.oldtype, args.newtype, args.large)
 }
@@ -50,14 +50,14 @@ pub fn hindexed_block(
     cx: &mut CallContext<'_>,
     args: MPI_Type_create_hindexed_block,
 ) -> Result<()> {
-    let displacements = read_array(cx, args.array_of_displacements, args.count, args.large)?;
+    let displacements = read_offsets(cx, args.array_of_displacements, args.count, args.large)?;
     let recipe = TypeRecipe::HindexedBlock { length: args.blocklength, displacements };
     derive(cx, recipe, args.oldtype, args.newtype, args.large)
 }
 
 pub fn structure(cx: &mut CallContext<'_>, args: MPI_Type_create_struct) -> Result<()> {
     let lengths = read_array(cx, args.array_of_blocklengths, args.count, args.large)?;
-    let displacements = read_array(cx, args.array_of_displacements, args.count, args.large)?;
+    let displacements = read_offsets(cx, args.array_of_displacements, args.count, args.large)?;
     let handles = read_array(cx, args.array_of_types, args.count, false)?;
     let resolve = |handle: &i64| super::any_datatype(cx, i32::try_from(*handle).unwrap_or(0));
     let components = handles.iter().map(resolve).collect::<Result<Vec<_>>>()?;
@@ -187,6 +187,11 @@ fn checked_count(count: i64) -> Result<i64> {
         0.. => Ok(count),
         _ => error(c::MPI_ERR_COUNT, format!("invalid count {count}")),
     }
+}
+
+/// Reads displacements in bytes, which are `MPI_Aint` unless the function takes large counts.
+fn read_offsets(cx: &CallContext<'_>, address: u32, len: i64, large: bool) -> Result<Vec<i64>> {
+    read_array(cx, address, len, large || cx.is_lp64())
 }
 
 fn read_array(cx: &CallContext<'_>, address: u32, len: i64, wide: bool) -> Result<Vec<i64>> {

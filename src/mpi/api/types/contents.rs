@@ -43,7 +43,7 @@ pub fn contents(cx: &mut CallContext<'_>, args: MPI_Type_get_contents) -> Result
         }
     }
     cx.memory().write_array(args.array_of_integers, &numbers.integers, false)?;
-    cx.memory().write_array(args.array_of_addresses, &numbers.addresses, false)?;
+    cx.memory().write_array(args.array_of_addresses, &numbers.addresses, cx.is_lp64())?;
     if let Some(address) = args.array_of_large_counts {
         cx.memory().write_array(address, &numbers.counts, true)?;
     }

@@ -51,8 +51,8 @@ pub const TABLE: HandlerTable = handlers! {
     MPI_Unpack_external => Now(pack::unpack_external),
     MPI_Pack_external_size => Now(pack::pack_external_size),
     MPI_Get_address => Now(query::address),
-    MPI_Aint_add => Value(|_, args| args.base.wrapping_add(args.disp)),
-    MPI_Aint_diff => Value(|_, args| args.addr1.wrapping_sub(args.addr2)),
+    MPI_Aint_add => Value(|_, args| (args.base + args.disp) as i32),
+    MPI_Aint_diff => Value(|_, args| (args.addr1 - args.addr2) as i32),
     // Handles and integers have the same representation.
     MPI_Comm_fromint | MPI_Comm_toint => Value(|_, args| args.comm),
     MPI_Errhandler_fromint | MPI_Errhandler_toint => Value(|_, args| args.errhandler),

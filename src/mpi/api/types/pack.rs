@@ -92,6 +92,7 @@ impl PackBuffer {
         position_address: u32,
         wide: bool,
     ) -> Result<Self> {
+        let wide = wide || cx.is_lp64();
         let position = match wide {
             true => cx.memory().read_i64(position_address)?,
             false => i64::from(cx.memory().read_i32(position_address)?),

@@ -30,10 +30,12 @@ pub fn write_or_undefined(
     value: i64,
     wide: bool,
 ) -> Result<()> {
+    // A function that has a form for LP64 returns its numbers as `MPI_Aint`.
+    let wide = wide || cx.is_lp64();
     let fits = wide || i32::try_from(value).is_ok();
     write_output(cx, address, if fits { value } else { i64::from(c::MPI_UNDEFINED) }, wide)
 }
 
 pub fn address(cx: &mut CallContext<'_>, args: MPI_Get_address) -> Result<()> {
-    write_output(cx, args.address, args.location.cast_signed().into(), false)
+    cx.write_pointer(args.address, args.location)
 }
