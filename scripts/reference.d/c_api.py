@@ -31,7 +31,7 @@ COMPATIBILITY = [
     )
 ]
 # The headers that are private, or that OTHER_INTERFACES links to.
-OTHERS = ["faasm/actor_abi.h", "faasm/actor.hpp", "mpi.h", "mpi-1.h", "mpi-ext.h"]
+OTHERS = ["faasm/actor_abi.h", "faasm/actor.hpp", "faasm/host_types.h", "mpi.h", "mpi-1.h", "mpi-ext.h"]
 # These start a paragraph in a comment.
 LABEL = re.compile(r"(?<=\.)\s+(?=(?:Errors|Further errors[\w ]*|NULL):)")
 

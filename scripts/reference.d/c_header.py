@@ -15,7 +15,8 @@ COMMENT = re.compile(r"(?://.*\n)+")
 BOILERPLATE = re.compile(
     r'\n|#include .*\n|#ifndef (\w+)\n#define \1\n|#endif\n|#ifdef __cplusplus\n(?:extern "C" \{|\})\n#endif\n'
 )
-IMPORT_ATTRIBUTE = re.compile(r"__attribute__\(\(import_module.*\n")
+# With LP64, the SDK library defines some of the imports.
+IMPORT_ATTRIBUTE = re.compile(r"(?:#ifndef __LP64__\n)?__attribute__\(\(import_module.*\n(?:#endif\n)?")
 MACRO = re.compile(r"(#define (\w+)(\(.*?\))?)((?:.*\\\n)*.*)\n")
 STRUCT = re.compile(r"((?:typedef )?struct (\w+) \{\n(?: .*\n|\n)*\}(?: \2)?;)\n")
 # A prototype, or a definition whose body is on the same line or ends with a brace in the first column.

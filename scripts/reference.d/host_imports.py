@@ -63,6 +63,11 @@ Their signatures follow from the C declarations. An `MPI_Count` or `MPI_Offset` 
 a `double` is an `f64`. All other parameters and results are `i32`, including handles, pointers and `MPI_Aint`. The list
 groups the functions by signature.
 """
+MPI_LP64 = """
+For programs with a [64-bit `long`](../guides/abi.md), {count} of these also exist with the suffix `_lp64`. There, an
+`MPI_Aint` and a pointer in memory have 8 bytes. An `MPI_Aint`, the value of an attribute and `extra_state` are passed as
+`i64`. `src/rewrite/lowering/imports.tsv` lists them.
+"""
 
 
 def render(root: Path) -> str:
@@ -100,4 +105,5 @@ def render_mpi(root: Path) -> list[str]:
         for signature, names in groups.items()
     ]
     listing = "```text\n" + "\n".join(lines) + "\n```"
-    return [MPI.format(count=len(functions)), "<details><summary>All MPI imports</summary>", listing, "</details>"]
+    lp64 = MPI_LP64.format(count=sum(function.lp64_parameters is not None for function in functions))
+    return [MPI.format(count=len(functions)), "<details><summary>All MPI imports</summary>", listing, "</details>", lp64]

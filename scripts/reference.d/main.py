@@ -1,4 +1,4 @@
-"""Generates the reference pages for the error codes, the C API and the host imports from the source."""
+"""Generates the reference pages for the error codes, the C API and the host imports, and a table of the latter."""
 
 import argparse
 import sys
@@ -7,12 +7,14 @@ from pathlib import Path
 import c_api
 import error_codes
 import host_imports
+import lowering_table
 from source import SourceError
 
 PAGES = {
     "docs/reference/errors.md": error_codes.render,
     "docs/reference/c-api.md": c_api.render,
     "docs/reference/host-imports.md": host_imports.render,
+    "src/rewrite/lowering/imports.tsv": lowering_table.render,
 }
 
 

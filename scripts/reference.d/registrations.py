@@ -36,6 +36,8 @@ class HostImport:
     parameters: tuple[tuple[str, str], ...]
     result: str | None
     file: str
+    # Whether the result is a `u32`, such as an address.
+    has_unsigned_result: bool = False
 
 
 def read(root: Path) -> list[HostImport]:
@@ -67,7 +69,7 @@ class RegisteringFile:
                     raise self.source.error(offset, "cannot parse this registration")
                 parameters, result = self.signature(entry[3], entry[4], offset)
                 for name in self.names(entry[2], use.start()):
-                    yield HostImport(module, name, entry[1], parameters, result, self.source.name)
+                    yield HostImport(module, name, entry[1], parameters, result, self.source.name, entry[4] == "u32")
                 offset = rust_source.find_terminator(self.source, entry.end(), ";") + 1
                 while text[offset].isspace():
                     offset += 1

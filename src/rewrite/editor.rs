@@ -11,7 +11,7 @@ use wasm_encoder::{
 use wasmparser::{Operator, Payload};
 
 use crate::error::Result;
-use crate::exports::NULL_CHECKS_SECTION;
+use crate::exports::{LP64_SECTION, NULL_CHECKS_SECTION};
 use crate::index::{ModuleIndex, payloads};
 use crate::line_table::{self, LineRow, LineTable, NO_LOCATION};
 use crate::offsets::RewrittenBody;
@@ -197,7 +197,8 @@ impl<'a> ModuleEditor<'a> {
 
     /// Keeps only the custom sections that are known, because others may contain offsets and indices.
     pub fn strip_custom_sections(&mut self) {
-        self.keeps_custom_section = |name| ["name", NULL_CHECKS_SECTION].contains(&name);
+        self.keeps_custom_section =
+            |name| ["name", NULL_CHECKS_SECTION, LP64_SECTION].contains(&name);
     }
 
     pub fn finish(mut self) -> Result<Vec<u8>> {

@@ -27,4 +27,6 @@ pub enum RewriteError {
     NotResumable(&'static str),
     #[error("a function is too large for checkpoints; split it, or build with -fno-inline")]
     TooComplex,
+    #[error("the stack and the static variables need {0} MiB, but a program has less than 4 GiB")]
+    TooMuchStaticData(u64),
 }

@@ -77,6 +77,14 @@ pub const HOST_PREFIX: &str = "faasm.";
 /// The prefix of the names of generated functions that backtraces omit.
 pub const GENERATED_PREFIX: &str = "faasm:";
 
+/// A lowered program exports `malloc`, `free` and `fflush` with the host's types. The functions
+/// themselves are exported with this prefix, for `sdk/c/src/posix/library_symbols.c`.
+pub const LP64_PREFIX: &str = "faasm-lp64.";
+
+/// The custom section that marks a lowered module. Released modules contain the name, so it never
+/// changes.
+pub const LP64_SECTION: &str = "faasm.lp64";
+
 /// The custom section with which the compiler driver asks for null checks. Released modules contain
 /// the name, so it never changes.
 pub const NULL_CHECKS_SECTION: &str = "faasm.null-checks";

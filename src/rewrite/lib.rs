@@ -7,7 +7,7 @@
 //! | module | responsibility |
 //! |---|---|
 //! | `pipeline` | the order of the passes, and the version of their output |
-//! | `index`, `validation`, `control` | reading a module |
+//! | `index`, `validation`, `control`, `accesses` | reading a module |
 //! | `editor`, `patch`, `offsets` | changing a module |
 //! | `lines`, `line_table` | the source lines of the code |
 //! | `exports` | the exports that the host looks up |
@@ -21,7 +21,11 @@
 //! | `pool_selection` | which programs may use the warm pool, whose free slots keep pages resident |
 //! | `preemption` | safepoints |
 //! | `resumable` | unwinding and rewinding the stack, for the checkpoints of MPI jobs |
+//! | `lowering` | wasm32 in place of wasm64, which the compiler driver uses for a 64-bit `long` |
 
+#[cfg(test)]
+mod access_examples;
+mod accesses;
 pub mod bridges;
 mod control;
 mod editor;
@@ -33,6 +37,7 @@ mod index;
 pub mod libraries;
 mod line_table;
 pub mod lines;
+pub mod lowering;
 mod null_checks;
 mod offsets;
 mod patch;

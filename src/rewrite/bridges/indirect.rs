@@ -105,7 +105,7 @@ fn callee_types(module: &ModuleIndex<'_>) -> Vec<Signature> {
     let mut types: Vec<_> = counts.keys().copied().collect();
     types.sort_by_key(|signature| Reverse(counts[signature]));
     // The functions of other modules are unknown, so assume common types and this module's.
-    let common = common_types();
+    let common = common_types(module.custom_section(exports::LP64_SECTION).is_some());
     if module.imports_table || module.can_load_libraries() {
         types.extend(common.iter().chain(module.types.iter().flatten()));
     }
@@ -114,12 +114,16 @@ fn callee_types(module: &ModuleIndex<'_>) -> Vec<Signature> {
 }
 
 /// Functions of up to eight integers or pointers, and of one or two wider numbers.
-fn common_types() -> Vec<Signature> {
+fn common_types(is_lp64: bool) -> Vec<Signature> {
     use Scalar::{F64, I32, I64};
     let mut types = Vec::new();
     for count in 0..=8 {
         let with = |result| Signature { params: vec![I32; count], result };
         types.extend([None, Some(I32)].map(with));
+    }
+    for count in (3..=8).filter(|_| is_lp64) {
+        let with = |result| Signature { params: vec![I64; count], result };
+        types.extend([None, Some(I32), Some(I64)].map(with));
     }
     for wide in [I64, F64] {
         for params in [&[][..], &[I32], &[wide], &[I32, wide], &[wide, I32], &[wide, wide]] {

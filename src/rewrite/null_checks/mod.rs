@@ -8,14 +8,13 @@
 //! A module opts in with the custom section [`NULL_CHECKS_SECTION`], because other toolchains put data at low
 //! addresses. Ours puts the far end of the main stack there.
 
-mod accesses;
 #[cfg(test)]
 mod tests;
 
-use wasm_encoder::{Encode, InstructionSink, MemArg, ValType};
+use wasm_encoder::{Encode, InstructionSink, MemArg};
 use wasmparser::{FunctionBody, Operator};
 
-use self::accesses::MemoryAccess;
+use crate::accesses::{MemoryAccess, TEMPORARIES, first_temporary_of};
 use crate::editor::ModuleEditor;
 use crate::error::Result;
 use crate::exports::NULL_CHECKS_SECTION;
@@ -33,11 +32,6 @@ const LIBRARY_GUARD: u32 = 4 << 10;
 const STACK_FRACTION: u32 = 8;
 /// The largest `memory.copy` that the engine compiles to loads and stores, if its length is constant.
 pub const MAX_INLINE_COPY: u32 = 128;
-/// The locals for the operands above an address. An access has at most two, of the same type.
-const TEMPORARIES: [ValType; 7] = {
-    use ValType::{F32, F64, I32, I64, V128};
-    [I32, I32, I64, I64, F32, F64, V128]
-};
 
 /// The addresses that count as null: those below this size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -121,8 +115,7 @@ fn check_function(
             && access.offset < u64::from(guard.0)
         {
             let code = &mut InstructionSink::new(patch.replace(at..at)?);
-            let first = TEMPORARIES.iter().position(|ty| *ty == access.operand_type);
-            let first = first_temporary + first.expect("every number type has a local") as u32;
+            let first = first_temporary + first_temporary_of(access.operand_type);
             let operands = first..first + access.operands;
             for local in operands.clone().rev() {
                 code.local_set(local);

@@ -12,7 +12,7 @@ use wasmparser::Payload;
 use super::STATE_EXPORT;
 use crate::editor::ModuleEditor;
 use crate::error::{Result, RewriteError};
-use crate::exports::GENERATED_PREFIX;
+use crate::exports::{GENERATED_PREFIX, LP64_SECTION};
 use crate::index::{ModuleIndex, payloads};
 
 const EXCEPTION: HeapType = HeapType::Abstract { shared: false, ty: AbstractHeapType::Exn };
@@ -29,8 +29,9 @@ pub struct FrameLayout {
     unpack_exception: u32,
     push: u32,
     pop: u32,
-    /// Whether each tag carries an `i32`, like those of C++ and `longjmp`, or nothing.
-    tags: Vec<bool>,
+    /// The type of the pointer that each tag carries, like those of C++ and `longjmp`, if it has one.
+    /// Even a 64-bit pointer is below 4 GiB.
+    tags: Vec<Option<ValType>>,
 }
 
 pub fn frame_header(site: u32, slots: u32) -> i64 {
@@ -51,13 +52,15 @@ pub fn write_zero(code: &mut InstructionSink<'_>, ty: ValType) {
 impl FrameLayout {
     /// The last two imports of the module must be `push` and `pop`.
     pub fn new(module: &ModuleIndex<'_>) -> Result<Self> {
+        let is_lowered = module.custom_section(LP64_SECTION).is_some();
         let mut tags = Vec::new();
         for payload in payloads(module.wasm) {
             let Payload::TagSection(section) = payload? else { continue };
             for tag in section {
                 tags.push(match module.parameters(tag?.func_type_idx)? {
-                    [] => false,
-                    [wasmparser::ValType::I32] => true,
+                    [] => None,
+                    [wasmparser::ValType::I32] => Some(ValType::I32),
+                    [wasmparser::ValType::I64] if is_lowered => Some(ValType::I64),
                     _ => return Err(RewriteError::NotResumable("throws more than a pointer")),
                 });
             }
@@ -180,15 +183,16 @@ impl FrameLayout {
         let mut body = Function::new([]);
         let code = &mut body.instructions();
         code.i64_const(0).local_get(0).ref_is_null().br_if(0).drop();
-        for (tag, &has_payload) in (0..).zip(&self.tags) {
-            let caught =
-                if has_payload { BlockType::Result(ValType::I32) } else { BlockType::Empty };
+        for (tag, &payload) in (0..).zip(&self.tags) {
+            let caught = payload.map_or(BlockType::Empty, BlockType::Result);
             code.block(BlockType::Empty).block(caught);
             code.try_table(caught, [Catch::One { tag, label: 0 }, Catch::All { label: 1 }]);
             code.local_get(0).throw_ref().end().end();
-            if !has_payload {
-                code.i32_const(0);
-            }
+            match payload {
+                None => code.i32_const(0),
+                Some(ValType::I64) => code.i32_wrap_i64(),
+                Some(_) => &mut *code,
+            };
             code.i64_extend_i32_u().i64_const(i64::from(tag + 1) << 32).i64_or().return_().end();
         }
         code.unreachable().end();
@@ -199,9 +203,13 @@ impl FrameLayout {
         let mut body = Function::new([]);
         let code = &mut body.instructions();
         code.try_table(BlockType::Empty, [Catch::AllRef { label: 0 }]);
-        for tag in 0..self.tags.len() as u32 {
+        for (tag, &payload) in (0_u32..).zip(&self.tags) {
             code.local_get(0).i64_const(32).i64_shr_u().i64_const((tag + 1).into()).i64_eq();
-            code.if_(BlockType::Empty).local_get(0).i32_wrap_i64().throw(tag).end();
+            code.if_(BlockType::Empty).local_get(0).i32_wrap_i64();
+            if payload == Some(ValType::I64) {
+                code.i64_extend_i32_u();
+            }
+            code.throw(tag).end();
         }
         code.end().ref_null(EXCEPTION).end();
         body

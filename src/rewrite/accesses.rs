@@ -15,6 +15,14 @@ const HAS_MEMORY_INDEX: u32 = 1 << 6;
 /// Atomic instructions come in groups of seven, with values of these types.
 const ATOMIC_GROUP: [ValType; 7] = [I32, I64, I32, I32, I64, I64, I64];
 const FIRST_ATOMIC_LOAD: u32 = 0x10;
+/// The locals for the operands above an address. An access has at most two, of the same type.
+pub const TEMPORARIES: [ValType; 7] = [I32, I32, I64, I64, F32, F64, V128];
+
+/// The position in [`TEMPORARIES`] of the first local of a type.
+pub fn first_temporary_of(ty: ValType) -> u32 {
+    let position = TEMPORARIES.iter().position(|it| *it == ty);
+    position.expect("every number type has a local") as u32
+}
 
 pub struct MemoryAccess {
     /// The number of operands after the address, and their type.
