@@ -4,11 +4,11 @@
 set -euo pipefail
 
 readonly sysroot=$new/sysroot resource=$new/resource objects=$work/objects
-readonly plain=$sysroot/lib/wasm32-wasip1
+readonly plain=$sysroot/lib/$architecture-wasip1
 # The number changes, here and in the compiler driver, with what the SDK's threads expect of the libc.
 readonly threaded=$plain/threads-1
-readonly target_options=(--target=wasm32-wasip1 "--sysroot=$sysroot" "-resource-dir=$resource" -O2 -w -DNDEBUG
-    -Qunused-arguments)
+readonly target_options=("--target=$architecture-wasip1" "--sysroot=$sysroot" "-resource-dir=$resource" -O2 -w
+    -DNDEBUG -Qunused-arguments)
 
 # Reads sources from standard input, one per line, and prints those that lack an object in $objects/GROUP. Clang writes
 # objects atomically, so an interrupted build can resume.

@@ -13,7 +13,7 @@ readonly math_pattern='/(src|sources)/(math|complex)/'
 readonly replaced_pattern='/src/thread/common/|/(__init_tls|reallocarray)\.c$'
 
 install_libc_headers() {
-    local include=$sysroot/include/wasm32-wasip1 omitted directory
+    local include=$sysroot/include/$architecture-wasip1 omitted directory
     omitted=$(cmake_list $top 'list(REMOVE_ITEM globbed_headers')
     mkdir -p "$include"
     for directory in $bottom/headers/public $musl/{include,arch/generic,arch/wasm32}; do
@@ -88,7 +88,14 @@ build_threaded_libc() {
     build_libc_variant threaded "$threaded" "$math_pattern|$replaced_pattern" -pthread
 }
 
+# The libc casts each address and size to 32 bits before it calls WASI. The compiler driver narrows them instead, with
+# a check.
+widen_wasi_arguments() {
+    sed -i -E 's/int32_t (arg[0-9])/intptr_t \1/g; s/\(int32_t\)/(intptr_t)/g' $bottom/sources/__wasilibc_real.c
+}
+
 build_libc() {
+    if [ "$abi" = lp64 ]; then widen_wasi_arguments; fi
     install_libc_headers
     { top_half_sources && bottom_half_sources; } | grep -E "$math_pattern" | build_math
     build_plain_libc

@@ -16,7 +16,7 @@ readonly cxx_options=(-std=c++23 -nostdinc++ -fvisibility-inlines-hidden -isyste
     -I{libcxx/src,libc,libcxxabi/include,libunwind/include})
 
 build_compiler_runtime() {
-    local directory=$resource/lib/wasm32-unknown-wasip1
+    local directory=$resource/lib/$architecture-unknown-wasip1
     { cmake_list compiler-rt/lib/builtins 'set(GENERIC_SOURCES' &&
         cmake_list compiler-rt/lib/builtins 'set(GENERIC_TF_SOURCES' &&
         echo compiler-rt/lib/builtins/clear_cache.c; } |
