@@ -1,6 +1,7 @@
 // The HTTP client of faasm/fetch.h, over the host's imports.
 #include <faasm.h>
 #include <faasm/fetch.h>
+#include <faasm/host_types.h>
 
 #include <stdlib.h>
 #include <string.h>
@@ -19,14 +20,10 @@ enum {
 enum { INFO_HEADERS, INFO_URL, INFO_ERROR };
 
 struct host_request {
-    const char *method;
-    size_t method_len;
-    const char *url;
-    size_t url_len;
-    const char *headers;
-    size_t headers_len;
-    const void *body;
-    size_t body_len;
+    uint32_t method, method_len;
+    uint32_t url, url_len;
+    uint32_t headers, headers_len;
+    uint32_t body, body_len;
     uint32_t flags;
     uint32_t max_redirects;
     int64_t stream_len;
@@ -87,11 +84,15 @@ static char *encode_headers(const char *const *lines, size_t *len)
 
 int faasm_fetch_start(const struct faasm_fetch_request *request)
 {
+    const char *const method = request->method ? request->method : "GET";
+    const char *const url = request->url ? request->url : "";
     struct host_request raw = {
-        .method = request->method ? request->method : "GET",
-        .url = request->url ? request->url : "",
-        .body = request->body,
-        .body_len = request->body_len,
+        .method = __faasm_address(method),
+        .method_len = __faasm_length(strlen(method)),
+        .url = __faasm_address(url),
+        .url_len = __faasm_length(strlen(url)),
+        .body = __faasm_address(request->body),
+        .body_len = __faasm_length(request->body_len),
         .flags = request->flags & ~FAASM_FETCH_NO_REDIRECT,
         .max_redirects = request->max_redirects ? request->max_redirects : DEFAULT_REDIRECTS,
         .stream_len = request->stream_len ? (int64_t)request->stream_len : -1,
@@ -99,12 +100,12 @@ int faasm_fetch_start(const struct faasm_fetch_request *request)
     };
     if (request->flags & FAASM_FETCH_NO_REDIRECT)
         raw.max_redirects = 0;
-    raw.method_len = strlen(raw.method);
-    raw.url_len = strlen(raw.url);
-    char *headers = encode_headers(request->headers, &raw.headers_len);
+    size_t headers_len;
+    char *headers = encode_headers(request->headers, &headers_len);
     if (!headers)
         return FAASM_ENOMEM;
-    raw.headers = headers;
+    raw.headers = __faasm_address(headers);
+    raw.headers_len = __faasm_length(headers_len);
     const int handle = host_http_start(&raw);
     free(headers);
     return handle;

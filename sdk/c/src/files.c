@@ -3,8 +3,6 @@
 
 #include "imports.h"
 
-_Static_assert(sizeof(struct faasm_part) == 16, "the host reads parts of this size");
-
 int64_t file_version(int fd) { return host_file_version(fd); }
 
 int64_t file_write_if(int fd, int64_t version, const struct faasm_part *parts, size_t count, int64_t size)

@@ -7,6 +7,12 @@
 #include <stdint.h>
 
 #define FAASM_IMPORT(name) __attribute__((import_module("faasm"), import_name(name)))
+// An import that reads an array of pointers and sizes. If those have 8 bytes, lp64/ defines the function instead.
+#ifdef __LP64__
+#define FAASM_CONVERTED_IMPORT(name)
+#else
+#define FAASM_CONVERTED_IMPORT(name) FAASM_IMPORT(name)
+#endif
 
 FAASM_IMPORT("process_id") int32_t host_process_id(void);
 FAASM_IMPORT("input_size") int32_t host_input_size(void);
@@ -30,7 +36,7 @@ FAASM_IMPORT("error_read") int32_t host_error_read(int32_t call, void *into, siz
 // What WASI lacks about open files: the version of one; parts that are written all at once if it is still that; locks.
 struct faasm_part;
 FAASM_IMPORT("file_version") int64_t host_file_version(int fd);
-FAASM_IMPORT("file_write_if")
+FAASM_CONVERTED_IMPORT("file_write_if")
 int64_t host_file_write_if(int fd, int64_t version, const struct faasm_part *parts, size_t count, int64_t size);
 struct host_lock {
     int64_t start;

@@ -19,6 +19,7 @@
 #define STDIO_BUFFER_BYTES 4096
 
 // The libc calls WASI through these names. Defining them intercepts all of its calls, including those of stdio.
+// It passes each argument in at least the width of a pointer. With LP64, lp64/wasi.c stands in for some of the imports.
 #define INTERCEPT(name, ...)                                                                                  \
     __attribute__((import_module("wasi_snapshot_preview1"), import_name(#name))) int32_t faasm_wasi_##name(   \
         __VA_ARGS__);                                                                                         \
@@ -54,7 +55,7 @@ void faasm_end_masked_wait(const sigset_t *mask, const sigset_t *saved)
         faasm_set_wait_mask(saved, NULL);
 }
 
-INTERCEPT(clock_time_get, __wasi_clockid_t clock, __wasi_timestamp_t precision, __wasi_timestamp_t *time)
+INTERCEPT(clock_time_get, uintptr_t clock, __wasi_timestamp_t precision, __wasi_timestamp_t *time)
 {
     const int32_t error = faasm_wasi_clock_time_get(clock, precision, time);
     if (faasm_poll_interrupts != NULL)
@@ -86,12 +87,12 @@ INTERCEPT(sched_yield, void)
 
 void faasm_yield(void) { faasm_wasi_sched_yield(); }
 
-INTERCEPT(fd_read, int fd, const __wasi_iovec_t *buffers, size_t count, size_t *done)
+INTERCEPT(fd_read, intptr_t fd, const __wasi_iovec_t *buffers, size_t count, size_t *done)
 {
     return -FAASM_BLOCKING(fd, HOST_RECEIVE_TIMEOUT, -faasm_wasi_fd_read(fd, buffers, count, done));
 }
 
-INTERCEPT(fd_write, int fd, const __wasi_ciovec_t *buffers, size_t count, size_t *done)
+INTERCEPT(fd_write, intptr_t fd, const __wasi_ciovec_t *buffers, size_t count, size_t *done)
 {
     static _Thread_local size_t stdio_bytes;
     // stdio always writes two buffers, and marks its own as empty only afterwards. A handler that printed at this

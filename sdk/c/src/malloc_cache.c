@@ -13,6 +13,7 @@
 #define HEADER_SIZE sizeof(size_t)
 #define IN_USE 2u
 #define GRANULARITY 16
+#define MIN_BLOCK_SIZE (4 * HEADER_SIZE)
 #define MAX_CACHED_SIZE 1024
 // If the cache holds more than this, it is emptied before the allocator is asked for memory.
 #define MAX_IDLE_BYTES (512 << 10)
@@ -91,7 +92,9 @@ NOINLINE void *allocate(size_t size)
 
 INLINE void *allocate_cached(size_t size)
 {
-    const size_t index = (size + HEADER_SIZE + GRANULARITY - 1) / GRANULARITY;
+    size_t index = (size + HEADER_SIZE + GRANULARITY - 1) / GRANULARITY;
+    if (MIN_BLOCK_SIZE > GRANULARITY && index < MIN_BLOCK_SIZE / GRANULARITY)
+        index = MIN_BLOCK_SIZE / GRANULARITY;
     if (size > MAX_CACHED_SIZE - HEADER_SIZE || lists[index] == NULL)
         return allocate(size);
     Block *const block = lists[index];

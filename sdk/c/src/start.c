@@ -1,6 +1,7 @@
 // Linked into every module: what has to happen before anything else of the program runs.
 #include <stdlib.h>
 
+#include "pointer_type.h"
 #include "snapshot.h"
 
 #pragma weak faasm_run_restore_hooks
@@ -15,10 +16,10 @@ __attribute__((constructor(0))) static void begin_thread(void) { __wasi_init_tp(
 #if !defined(__wasm_atomics__) || defined(FAASM_OWN_THREADS)
 // The bounds of the current thread's stack. If a module exports these globals, the host initializes them for the main
 // thread and checks the stack pointer against them. A wasi-sdk's threads would not set them.
-__asm__(".globaltype _faasm_stack_low, i32\n"
+__asm__(".globaltype _faasm_stack_low, " POINTER_TYPE_NAME "\n"
         ".globl _faasm_stack_low\n"
         "_faasm_stack_low:\n"
-        ".globaltype _faasm_stack_size, i32\n"
+        ".globaltype _faasm_stack_size, " POINTER_TYPE_NAME "\n"
         ".globl _faasm_stack_size\n"
         "_faasm_stack_size:\n");
 #endif

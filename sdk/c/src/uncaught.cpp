@@ -76,7 +76,7 @@ extern "C" [[noreturn]] void __real___cxa_throw(void *object, std::type_info *ty
 extern "C" __attribute__((weak)) void __wrap___cxa_throw(void *object, std::type_info *type, void *(*destroy)(void *))
 {
     if (getenv(RECORDS_THROWS) != nullptr)
-        throw_depth = host_stack_capture(throw_frames, MAX_THROW_FRAMES);
+        throw_depth = host_stack_capture(__faasm_address(throw_frames), MAX_THROW_FRAMES);
     __real___cxa_throw(object, type, destroy);
 }
 

@@ -47,11 +47,12 @@ static __inline__ int __faasm_send(int32_t (*send)(const struct __faasm_actor_ta
 {
     const struct __faasm_host_options scheduling = __faasm_encode_options(options ? options->scheduling : NULL);
     if (options) {
-        target.options = &scheduling;
+        target.options = __faasm_address(&scheduling);
         target.flags = options->must_exist ? __FAASM_TARGET_MUST_EXIST : 0;
         target.generation = options->generation;
-        target.idempotency_key = options->idempotency_key;
-        target.idempotency_len = options->idempotency_key ? __builtin_strlen(options->idempotency_key) : 0;
+        target.idempotency_key = __faasm_address(options->idempotency_key);
+        if (options->idempotency_key)
+            target.idempotency_len = __faasm_length(__builtin_strlen(options->idempotency_key));
     }
     return send(&target, data, len);
 }

@@ -102,8 +102,8 @@ private:
     __faasm_actor_target target() const
     {
         __faasm_actor_target actor = __faasm_target(function_.c_str(), key_.c_str());
-        actor.function_len = function_.size();
-        actor.key_len = key_.size();
+        actor.function_len = __faasm_length(function_.size());
+        actor.key_len = __faasm_length(key_.size());
         return actor;
     }
 

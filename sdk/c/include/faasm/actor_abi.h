@@ -30,14 +30,12 @@ enum { __FAASM_MESSAGE_ALARM = 1, __FAASM_MESSAGE_CANCELLED = 4 };
 // The recipient of a message, as the host takes it.
 struct __faasm_actor_target {
     uint32_t size;
-    const struct __faasm_host_options *options;
-    const char *function;
-    uint32_t function_len;
-    const char *key;
-    uint32_t key_len;
+    // The address of a __faasm_host_options.
+    uint32_t options;
+    uint32_t function, function_len;
+    uint32_t key, key_len;
     uint64_t generation;
-    const char *idempotency_key;
-    uint32_t idempotency_len;
+    uint32_t idempotency_key, idempotency_len;
     uint32_t flags, reserved;
 };
 
@@ -46,10 +44,10 @@ static __inline__ struct __faasm_actor_target __faasm_target(const char *functio
     struct __faasm_actor_target target;
     __builtin_memset(&target, 0, sizeof target);
     target.size = sizeof target;
-    target.function = function;
-    target.function_len = function ? __builtin_strlen(function) : 0;
-    target.key = key;
-    target.key_len = key ? __builtin_strlen(key) : 0;
+    target.function = __faasm_address(function);
+    target.function_len = function ? __faasm_length(__builtin_strlen(function)) : 0;
+    target.key = __faasm_address(key);
+    target.key_len = key ? __faasm_length(__builtin_strlen(key)) : 0;
     return target;
 }
 

@@ -28,7 +28,9 @@ typedef struct faasm_object_session {
     uint8_t bytes[16];
 } faasm_object_session;
 
+#ifndef __LP64__
 __attribute__((import_module("faasm"), import_name("object_put")))
+#endif
 int32_t __faasm_object_put(const faasm_object_part *, size_t, const faasm_object_session *, faasm_object *);
 __attribute__((import_module("faasm"), import_name("object_size")))
 int64_t __faasm_object_size(const faasm_object *);

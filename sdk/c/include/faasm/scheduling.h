@@ -8,6 +8,7 @@
 #define FAASM_SCHEDULING_H
 
 #include "../faasm.h"
+#include "host_types.h"
 #include "object_ref.h"
 
 #ifdef __cplusplus
@@ -39,10 +40,8 @@ struct __faasm_host_options {
     uint32_t size, flags;
     uint64_t reserve_memory, memory_estimate;
     uint32_t cpus_millis, near_kind;
-    const void *near_data;
-    uint32_t near_len;
-    const char *batch;
-    uint32_t batch_len;
+    uint32_t near_data, near_len;
+    uint32_t batch, batch_len;
     uint64_t reserved;
 };
 
@@ -70,15 +69,15 @@ static __inline__ struct __faasm_host_options __faasm_encode_options(const faasm
     to.memory_estimate = from->memory_estimate;
     if (from->near_object) {
         to.near_kind = __near_object;
-        to.near_data = from->near_object;
+        to.near_data = __faasm_address(from->near_object);
         to.near_len = sizeof *from->near_object;
     } else if (from->near_key) {
         to.near_kind = __near_key;
-        to.near_data = from->near_key;
-        to.near_len = __builtin_strlen(from->near_key);
+        to.near_data = __faasm_address(from->near_key);
+        to.near_len = __faasm_length(__builtin_strlen(from->near_key));
     }
-    to.batch = from->batch;
-    to.batch_len = from->batch ? __builtin_strlen(from->batch) : 0;
+    to.batch = __faasm_address(from->batch);
+    to.batch_len = from->batch ? __faasm_length(__builtin_strlen(from->batch)) : 0;
     return to;
 }
 

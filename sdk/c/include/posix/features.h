@@ -4,6 +4,7 @@
 
 #include_next <features.h>
 
+#include <bits/wordsize.h>
 #include <sys/cdefs.h>
 
 #endif

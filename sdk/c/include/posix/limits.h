@@ -4,6 +4,8 @@
 
 #include_next <limits.h>
 
+#include <bits/wordsize.h>
+
 #if defined(_POSIX_SOURCE) || defined(_POSIX_C_SOURCE) || defined(_XOPEN_SOURCE) || defined(_GNU_SOURCE) || \
     defined(_BSD_SOURCE)
 #undef PTHREAD_STACK_MIN
@@ -48,8 +50,8 @@
 #define USHRT_WIDTH 16
 #define INT_WIDTH 32
 #define UINT_WIDTH 32
-#define LONG_WIDTH 32
-#define ULONG_WIDTH 32
+#define LONG_WIDTH (8 * __SIZEOF_LONG__)
+#define ULONG_WIDTH (8 * __SIZEOF_LONG__)
 #define LLONG_WIDTH 64
 #define ULLONG_WIDTH 64
 #endif

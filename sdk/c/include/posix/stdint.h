@@ -5,6 +5,7 @@
 #include_next <stdint.h>
 
 #include <bits/types.h>
+#include <bits/wordsize.h>
 
 // The libc's limits of these are ints, and the types are longs: std::min(SIZE_MAX, length) would not compile, and
 // configure scripts would find stdint.h broken.

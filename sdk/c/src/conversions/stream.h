@@ -21,7 +21,9 @@ struct Stream {
     char *buffer;
     size_t buffer_size;
     struct Stream *previous, *next;
-    int fd, flockfile_count, mode;
+    int fd;
+    long flockfile_count;
+    int mode;
     // The id of the thread that holds the stream, 0 if none does, or -1 if it needs no locking.
     _Atomic int lock;
 #endif
@@ -34,7 +36,7 @@ int __uflow(struct Stream *stream);
 size_t __fwritex(const char *bytes, size_t count, struct Stream *stream);
 
 #ifdef FAASM_OWN_THREADS
-_Static_assert(offsetof(struct Stream, lock) == 68, "the layout matches the libc's");
+_Static_assert(offsetof(struct Stream, lock) == (sizeof(long) == 8 ? 132 : 68), "the layout matches the libc's");
 
 int __lockfile(struct Stream *stream);
 void __unlockfile(struct Stream *stream);

@@ -7,12 +7,15 @@
 
 #define NANOSECONDS 1000000000
 
+// The libc for ILP32, and objects from earlier SDKs, identify a clock by the address of such a structure.
+#ifndef __LP64__
 struct __clockid {
     __wasi_clockid_t id;
 };
 
 const struct __clockid faasm_processor_clock = {__WASI_CLOCKID_PROCESS_CPUTIME_ID};
 const struct __clockid faasm_thread_clock = {__WASI_CLOCKID_THREAD_CPUTIME_ID};
+#endif
 
 clockid_t __faasm_base_clock(clockid_t clock)
 {
@@ -30,10 +33,14 @@ clockid_t __faasm_base_clock(clockid_t clock)
     case CLOCK_BOOTTIME:
         return CLOCK_MONOTONIC;
     }
+#ifdef __LP64__
+    return -1;
+#else
     const struct __clockid *const address = (const struct __clockid *)(uintptr_t)clock;
     const int is_known = address == &_CLOCK_REALTIME || address == &_CLOCK_MONOTONIC ||
                          address == &faasm_processor_clock || address == &faasm_thread_clock;
     return is_known ? (clockid_t)address->id : -1;
+#endif
 }
 
 static __wasi_clockid_t host_clock(clockid_t clock)

@@ -31,9 +31,9 @@ int32_t host_library_load(const void *bytes, size_t len, struct host_library_lay
 // Writes the NUL-terminated file names of its dependencies.
 FAASM_IMPORT("library_needed") int32_t host_library_needed(int id, char *into, size_t capacity);
 enum { HOST_LIBRARY_LAZY = 1, HOST_LIBRARY_GUEST_RESOLVES = 2 };
-// Instantiates it, and writes two function pointers: for its data relocations and for its constructors.
+// Instantiates it, and writes the numbers of two function pointers: for its data relocations and for its constructors.
 FAASM_IMPORT("library_bind")
-int32_t host_library_bind(int id, void *data, const int *needs, size_t count, int flags, void (**entries)(void));
+int32_t host_library_bind(int id, void *data, const int *needs, size_t count, int flags, uint32_t entries[2]);
 // Restores its initial data. Fails if these are the bytes of another library.
 FAASM_IMPORT("library_renew") int32_t host_library_renew(int id, const void *bytes, size_t len);
 // Writes its symbol references. Each is a letter (`d` for data, `p` for a function pointer, `c` for a call; in
@@ -49,7 +49,7 @@ FAASM_IMPORT("library_symbol") int64_t host_library_symbol(int object, const cha
 FAASM_IMPORT("library_caller") int32_t host_library_caller(void);
 struct host_symbol {
     int32_t object;
-    void *address;
+    uint32_t address;
 };
 // Describes the last symbol at or before an address.
 FAASM_IMPORT("library_about")

@@ -16,6 +16,8 @@
 // Data of at least this size is mapped by the host, which provides zeros without touching the pages.
 #define LARGE_DATA (1 << 18)
 #define DEFAULT_PATH "/lib:/usr/lib:/usr/local/lib:."
+// The compiler driver marks a library whose pointers have 8 bytes with this section.
+#define LP64_SECTION "faasm.lp64"
 #define DESCRIPTION_SECTION "faasm.dynamic"
 
 struct File {
@@ -156,10 +158,10 @@ static size_t read_leb128(const struct File *file, size_t *offset)
     return value;
 }
 
-// Returns the contents of the description section, or NULL if the library has none.
-static const char *find_description(const struct File *file, size_t *len)
+// Returns the contents of a custom section, or NULL if the library has none of this name.
+static const char *find_section(const struct File *file, const char *name, size_t *len)
 {
-    const size_t name_len = strlen(DESCRIPTION_SECTION);
+    const size_t name_len = strlen(name);
     for (size_t offset = 8, end; offset < file->size; offset = end) {
         const bool is_custom = file->bytes[offset++] == 0;
         const size_t size = read_leb128(file, &offset);
@@ -167,7 +169,7 @@ static const char *find_description(const struct File *file, size_t *len)
             break;
         end = offset + size;
         if (is_custom && read_leb128(file, &offset) == name_len && offset + name_len <= end &&
-            memcmp(file->bytes + offset, DESCRIPTION_SECTION, name_len) == 0) {
+            memcmp(file->bytes + offset, name, name_len) == 0) {
             *len = end - offset - name_len;
             return file->bytes + offset + name_len;
         }
@@ -193,7 +195,7 @@ static char *default_description(int id, size_t needed_length)
 static bool read_description(struct Library *library, const struct File *file, size_t needed_length)
 {
     size_t len, count = 0;
-    const char *const section = find_description(file, &len);
+    const char *const section = find_section(file, DESCRIPTION_SECTION, &len);
     if (section == NULL)
         library->description = default_description(library->id, needed_length);
     else if ((library->description = calloc(len + 2, 1)) != NULL)
@@ -225,6 +227,11 @@ static bool bind_instance(struct Library *library, const struct File *file, int 
     struct host_library_layout layout;
     if ((library->id = host_library_load(file->bytes, file->size, &layout)) < 0)
         return faasm_dl_fail_in_host(file->path);
+    const char *const program_abi = sizeof(long) == 8 ? "lp64" : "ilp32";
+    const char *const library_abi = find_section(file, LP64_SECTION, &(size_t){0}) != NULL ? "lp64" : "ilp32";
+    if (strcmp(library_abi, program_abi) != 0)
+        return faasm_dl_fail("%s: the library is for %s, but the program is for %s; rebuild it with FAASM_ABI=%s",
+                             file->path, library_abi, program_abi, program_abi);
     if (library->id >= MAX_LIBRARIES)
         return faasm_dl_fail("%s: too many libraries", file->path);
     if (!read_description(library, file, layout.needed_length))
@@ -232,12 +239,12 @@ static bool bind_instance(struct Library *library, const struct File *file, int 
     // The data is not freed after an error, because the instance may exist nevertheless.
     if ((library->data = allocate_data(layout.data_size, layout.data_alignment)) == NULL)
         return faasm_dl_fail("%s: cannot allocate %u bytes for its data", file->path, layout.data_size);
-    void (*entries[2])(void);
+    uint32_t entries[2];
     const int how = HOST_LIBRARY_GUEST_RESOLVES | (flags & RTLD_NOW ? 0 : HOST_LIBRARY_LAZY);
     if (host_library_bind(library->id, library->data, NULL, 0, how, entries) < 0)
         return faasm_dl_fail_in_host(file->path);
-    library->relocate = entries[0];
-    library->construct = entries[1];
+    library->relocate = (void (*)(void))(uintptr_t)entries[0];
+    library->construct = (void (*)(void))(uintptr_t)entries[1];
     const size_t len = (size_t)host_library_references(library->id, NULL, 0);
     if ((library->references = calloc(len + 1, 1)) == NULL)
         return out_of_memory(file->path);

@@ -70,10 +70,23 @@ static bool is_weak(const struct Library *library, const char *name)
     return false;
 }
 
+// With LP64, a program exports three functions with the types that the host calls them with. The compiler driver gives
+// the functions themselves other names.
+static const char *exported_name(const struct Library *object, const char *name)
+{
+#define PREFIX "faasm-lp64."
+    static const char *const renamed[] = {PREFIX "malloc", PREFIX "free", PREFIX "fflush"};
+    for (size_t i = 0; sizeof(long) == 8 && object->id == HOST_PROGRAM && i < sizeof renamed / sizeof *renamed; i++)
+        if (strcmp(name, renamed[i] + strlen(PREFIX)) == 0)
+            return renamed[i];
+    return name;
+}
+
 // Asks the host for the symbol `name` of an object, regardless of its visibility. An error ends the search too.
 static bool probe(struct Lookup *lookup, const struct Library *object, const char *name)
 {
     const bool wants_address = lookup->from == NULL;
+    name = exported_name(object, name);
     const size_t len = strlen(name);
     const int64_t result = wants_address
                                ? host_library_symbol(object->id, name, len)

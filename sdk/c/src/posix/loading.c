@@ -376,6 +376,6 @@ ENTRY_POINT int dladdr(const void *address, Dl_info *into)
         object = original != NULL ? original : object;
     }
     const char *const path = object == &faasm_dl_program ? faasm_dl_program_path() : object->path;
-    *into = (Dl_info){path, object->data, *name == 0 ? NULL : intern(name), symbol.address};
+    *into = (Dl_info){path, object->data, *name == 0 ? NULL : intern(name), (void *)(uintptr_t)symbol.address};
     return 1;
 }

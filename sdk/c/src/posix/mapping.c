@@ -332,7 +332,7 @@ void *mmap(void *address, size_t length, int protection, int flags, int fd, off_
     LOCKED(mappings);
     const uintptr_t first = (uintptr_t)address;
     const size_t size = pages_of(length) * PAGE;
-    if (length > SIZE_MAX - PAGE) {
+    if (length > UINT32_MAX - PAGE) {
         errno = ENOMEM;
         return MAP_FAILED;
     }

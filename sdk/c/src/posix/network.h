@@ -49,10 +49,10 @@ FAASM_IMPORT("socket") int32_t host_socket(int version, int protocol);
 FAASM_IMPORT("socket_pair") int32_t host_socket_pair(int type, int ends[2]);
 FAASM_IMPORT("socket_connect") int32_t host_connect(int fd, const struct host_address *to);
 FAASM_IMPORT("socket_bind") int32_t host_bind(int fd, const struct host_address *at);
-FAASM_IMPORT("socket_send")
+FAASM_CONVERTED_IMPORT("socket_send")
 int32_t host_send(int fd, const struct iovec *data, size_t count, int flags,
                   const struct host_address *to);
-FAASM_IMPORT("socket_receive")
+FAASM_CONVERTED_IMPORT("socket_receive")
 int32_t host_receive(int fd, const struct iovec *into, size_t count, int flags,
                      struct host_address *from);
 FAASM_IMPORT("socket_shutdown") int32_t host_shutdown(int fd, int how);

@@ -132,9 +132,9 @@ int pthread_sigmask(int how, const sigset_t *__restrict set, sigset_t *__restric
     return error;
 }
 
-// What sigsetjmp keeps in a buffer of 32 bytes, of which setjmp uses 16.
+// What sigsetjmp keeps in a buffer of eight words, of which setjmp uses four.
 struct Kept {
-    char jump[16];
+    void *jump[4];
     int with_mask, was_on_alternate_stack;
     sigset_t mask;
 };

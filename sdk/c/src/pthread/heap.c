@@ -37,7 +37,7 @@ static unsigned list_of(size_t size)
     const size_t grains = size / GRAIN;
     if (grains < STEPS)
         return grains;
-    const unsigned shift = 31 - STEP_BITS - (unsigned)__builtin_clzl(grains);
+    const unsigned shift = 31 - STEP_BITS - (unsigned)__builtin_clz((uint32_t)grains);
     return shift * STEPS + (grains >> shift);
 }
 

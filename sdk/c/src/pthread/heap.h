@@ -5,11 +5,12 @@
 #include <stddef.h>
 #include <stdint.h>
 
-// Blocks are aligned to this, and their sizes are multiples of it. A size counts the word before the block.
-#define GRAIN 16
+// Blocks are aligned to this, and their sizes are multiples of it. A size counts the word before the block. A free
+// block needs four words.
+#define GRAIN (4 * __SIZEOF_SIZE_T__)
 #define HEAD sizeof(size_t)
 // No block is larger.
-#define MOST_BYTES (SIZE_MAX - (256u << 20))
+#define MOST_BYTES ((size_t)UINT32_MAX - (256u << 20))
 
 // The heap changes the lowest bit of a block's word while the block is in use.
 static inline size_t size_of(const void *block)

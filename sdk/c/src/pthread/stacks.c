@@ -1,6 +1,6 @@
 // Allocates each thread's stack, thread-local data and descriptor as one heap block.
 //
-// A stack needs no guard, because the host checks the stack pointer (see entry.s). The host also exempts stacks from
+// A stack needs no guard, because the host checks the stack pointer (see entry.S). The host also exempts stacks from
 // the function's memory limit, up to an allowance. Beyond it, default stacks shrink, so that many threads still fit.
 #include <stdbool.h>
 #include <stddef.h>
@@ -18,9 +18,9 @@
 // Default stacks never shrink while all blocks together are smaller than this.
 #define FULL_STACKS_BYTES (256u << 20)
 
-_Static_assert(offsetof(struct __pthread, stack_top) == 0 && offsetof(struct __pthread, locals) == 4 &&
-                   offsetof(struct __pthread, stack_bottom) == 8,
-               "entry.s uses these offsets");
+_Static_assert(offsetof(struct __pthread, stack_top) == 0 && offsetof(struct __pthread, locals) == sizeof(void *) &&
+                   offsetof(struct __pthread, stack_bottom) == 2 * sizeof(void *),
+               "entry.S uses these offsets");
 
 // Raises the function's memory limit by `bytes`. Returns 0 if the allowance for stacks is exhausted.
 FAASM_IMPORT("stack_reserve") int32_t host_stack_reserve(size_t bytes);

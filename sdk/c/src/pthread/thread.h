@@ -21,7 +21,7 @@
 enum { DETACHED = 1, ENDING = 2, ENDED = 4, AWAITED = 8, JOINED = 16 };
 
 struct __pthread {
-    // entry.s knows where these two are.
+    // entry.S knows where these two are.
     char *stack_top;
     char *locals;
 

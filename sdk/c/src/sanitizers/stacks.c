@@ -39,7 +39,7 @@ static uint32_t count_runtime_frames(const uint64_t *frames, uint32_t depth)
 NEVER_INLINE void faasm_sanitizer_capture(struct Stack *stack, uint32_t depth)
 {
     const uint32_t limit = depth < MAX_FRAMES - RUNTIME_FRAMES ? depth + RUNTIME_FRAMES : MAX_FRAMES;
-    const int32_t captured = host_stack_capture(stack->frames, limit);
+    const int32_t captured = host_stack_capture(__faasm_address(stack->frames), limit);
     stack->depth = captured > 0 ? (uint32_t)captured : 0;
 }
 

@@ -18,13 +18,13 @@ typedef unsigned char __u_char;
 typedef unsigned short __u_short;
 typedef unsigned __u_int;
 typedef unsigned long __u_long;
-typedef long long __quad_t;
-typedef unsigned long long __u_quad_t;
+typedef __INT64_TYPE__ __quad_t;
+typedef __UINT64_TYPE__ __u_quad_t;
 typedef char *__caddr_t;
 
 // As the libc has those without the underscores.
-typedef long long __off_t, __off64_t, __loff_t, __time_t, __clock_t, __suseconds_t, __blkcnt_t, __blkcnt64_t;
-typedef unsigned long long __dev_t, __ino_t, __ino64_t, __nlink_t, __fsblkcnt_t, __fsfilcnt_t;
+typedef __INT64_TYPE__ __off_t, __off64_t, __loff_t, __time_t, __clock_t, __suseconds_t, __blkcnt_t, __blkcnt64_t;
+typedef __UINT64_TYPE__ __dev_t, __ino_t, __ino64_t, __nlink_t, __fsblkcnt_t, __fsfilcnt_t;
 typedef long __ssize_t, __blksize_t;
 typedef int __pid_t, __key_t, __daddr_t;
 typedef unsigned __mode_t, __uid_t, __gid_t, __id_t, __useconds_t, __socklen_t;

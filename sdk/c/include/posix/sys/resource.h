@@ -22,7 +22,7 @@ struct rusage {
 // All time counts as the user's; ru_maxrss is the size of the memory, in KiB.
 int getrusage(int who, struct rusage *usage) __asm__("faasm_getrusage");
 
-typedef unsigned long long rlim_t;
+typedef __UINT64_TYPE__ rlim_t;
 struct rlimit {
     rlim_t rlim_cur, rlim_max;
 };

@@ -10,7 +10,7 @@ extern "C" {
 
 struct statfs {
     unsigned long f_type, f_bsize;
-    unsigned long long f_blocks, f_bfree, f_bavail, f_files, f_ffree;
+    __UINT64_TYPE__ f_blocks, f_bfree, f_bavail, f_files, f_ffree;
     unsigned long f_namelen, f_frsize, f_flags;
 };
 

@@ -2,6 +2,7 @@
 #include "heap.h"
 
 #include <errno.h>
+#include <faasm/host_types.h>
 
 #include "../../pthread/heap.h"
 
@@ -93,7 +94,7 @@ NEVER_INLINE void *faasm_asan_allocate(size_t size, size_t alignment, bool is_ze
     const size_t redzone = redzone_for(size);
     const size_t padding = alignment > MIN_ALIGNMENT ? alignment : 0;
     // The left redzone of the next block extends the right one, which also covers that block's size.
-    const uint64_t needed = (uint64_t)redzone + padding + size + redzone / 2;
+    const uint64_t needed = (uint64_t)redzone + __faasm_length(padding) + __faasm_length(size) + redzone / 2;
     if (needed > MOST_BYTES - GRAIN && !faasm_asan_options.allocator_may_return_null)
         faasm_asan_report_excessive_size(size);
     const size_t block_size = align_up((size_t)needed, GRAIN);

@@ -21,7 +21,7 @@ struct SavedStack {
 // The header of an allocation. It is at the end of the left redzone, directly before the program's bytes.
 struct Chunk {
     // The next in the quarantine.
-    struct Chunk *next;
+    _Alignas(MIN_ALIGNMENT) struct Chunk *next;
     // The block of the underlying heap.
     char *block;
     // These are NULL if they were not recorded.
@@ -56,6 +56,6 @@ const struct SavedStack *faasm_asan_save_stack(size_t size);
 void faasm_asan_report_invalid_free(uintptr_t address, bool is_double);
 void faasm_asan_report_mismatch(const struct Chunk *chunk, enum Family family);
 void faasm_asan_report_delete_size(const struct Chunk *chunk, size_t size);
-void faasm_asan_report_excessive_size(uint64_t size);
+void faasm_asan_report_excessive_size(unsigned long long size);
 
 #endif

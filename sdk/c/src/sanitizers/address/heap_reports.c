@@ -120,7 +120,7 @@ void faasm_asan_report_delete_size(const struct Chunk *chunk, size_t size)
     finish(&report, start_of(chunk));
 }
 
-void faasm_asan_report_excessive_size(uint64_t size)
+void faasm_asan_report_excessive_size(unsigned long long size)
 {
     struct Report report;
     if (!faasm_asan_begin(&report, "allocation-size-too-big"))

@@ -13,7 +13,7 @@ static struct Membership membership(MPI_Comm comm, int root)
     int is_inter;
     int size;
     int rank;
-    if (comm == MPI_COMM_NULL || comm == NULL || PMPI_Comm_test_inter(comm, &is_inter) != MPI_SUCCESS || is_inter ||
+    if (comm == MPI_COMM_NULL || !comm || PMPI_Comm_test_inter(comm, &is_inter) != MPI_SUCCESS || is_inter ||
         PMPI_Comm_size(comm, &size) != MPI_SUCCESS || PMPI_Comm_rank(comm, &rank) != MPI_SUCCESS)
         return (struct Membership){0};
     return (struct Membership){.size = size, .is_checked = true, .is_root = rank == root};

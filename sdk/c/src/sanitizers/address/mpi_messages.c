@@ -12,7 +12,7 @@ static int occupied_ranges(const char *buffer, int64_t first, int64_t count, MPI
 {
     // The host reports invalid arguments.
     if (!faasm_asan_options.check_mpi_buffers || count <= 0 || buffer == MPI_IN_PLACE || type == MPI_DATATYPE_NULL ||
-        type == NULL)
+        !type)
         return 0;
     MPI_Count size;
     MPI_Count lower_bound;
@@ -24,7 +24,7 @@ static int occupied_ranges(const char *buffer, int64_t first, int64_t count, MPI
         return 0;
     const uintptr_t start = (uintptr_t)buffer + (uintptr_t)(first * extent + lower_bound);
     if (size == true_extent && (count == 1 || size == extent)) {
-        ranges[0] = (struct Range){(const char *)start, count * size < SIZE_MAX ? (size_t)(count * size) : SIZE_MAX};
+        ranges[0] = (struct Range){(const char *)start, count * size < UINT32_MAX ? (size_t)(count * size) : SIZE_MAX};
         return 1;
     }
     ranges[0] = (struct Range){(const char *)start, 1};

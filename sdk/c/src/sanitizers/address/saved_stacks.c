@@ -28,7 +28,8 @@ static bool is_worth_capturing(uintptr_t stack_pointer, size_t size)
         return true;
     }
     const uint32_t size_class = (uint32_t)__builtin_clzl(size | 1);
-    uint8_t *const counter = &captures_of_site[(stack_pointer * 2 + size_class) * GOLDEN_RATIO >> (32 - SITE_BITS)];
+    const uint32_t site = (uint32_t)stack_pointer * 2 + size_class;
+    uint8_t *const counter = &captures_of_site[site * GOLDEN_RATIO >> (32 - SITE_BITS)];
     const uint8_t count = __atomic_load_n(counter, __ATOMIC_RELAXED);
     if (count >= CAPTURES_PER_SITE)
         return false;

@@ -1,6 +1,8 @@
 // Marks the stack where clang's own code does not.
 #include "address.h"
 
+#include "../../pointer_type.h"
+
 // The size and alignment of the redzones around memory from alloca.
 #define ALLOCA_REDZONE 32
 
@@ -8,11 +10,11 @@
 static uintptr_t stack_top(void)
 {
     uintptr_t top;
-    __asm__ volatile(".globaltype _faasm_stack_low, i32\n"
-                     ".globaltype _faasm_stack_size, i32\n"
+    __asm__ volatile(".globaltype _faasm_stack_low, " POINTER_TYPE_NAME "\n"
+                     ".globaltype _faasm_stack_size, " POINTER_TYPE_NAME "\n"
                      "global.get _faasm_stack_low\n"
                      "global.get _faasm_stack_size\n"
-                     "i32.add\n"
+                     POINTER_TYPE_NAME ".add\n"
                      "local.set %0"
                      : "=r"(top));
     return top;

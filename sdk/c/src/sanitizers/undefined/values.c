@@ -39,8 +39,12 @@ __int128 faasm_ubsan_integer(const struct TypeDescriptor *type, ValueHandle valu
 
 static long double floating_value(const struct TypeDescriptor *type, ValueHandle value)
 {
-    if (type->info == 64)
-        return *(const double *)value;
+    if (type->info == 64) {
+        double number;
+        const void *const bits = HANDLE_BITS >= 64 ? &value : (const void *)value;
+        memcpy(&number, bits, sizeof number);
+        return number;
+    }
     if (type->info == 128)
         return *(const long double *)value;
     float single;
@@ -55,12 +59,12 @@ struct ValueText faasm_ubsan_format(const struct TypeDescriptor *type, ValueHand
         snprintf(result.text, sizeof result.text, "%Lg", floating_value(type, value));
     } else if (type->kind == TYPE_INTEGER || type->kind == TYPE_BIT_INT) {
         const __int128 integer = faasm_ubsan_integer(type, value);
-        const uint64_t low = (uint64_t)integer;
-        const uint64_t high = (uint64_t)(integer >> 64);
+        const unsigned long long low = (uint64_t)integer;
+        const unsigned long long high = (uint64_t)(integer >> 64);
         if (high == 0)
             snprintf(result.text, sizeof result.text, "%llu", low);
         else if (faasm_ubsan_is_signed(type) && integer == (int64_t)low)
-            snprintf(result.text, sizeof result.text, "%lld", (int64_t)low);
+            snprintf(result.text, sizeof result.text, "%lld", (long long)low);
         else
             snprintf(result.text, sizeof result.text, "0x%016llx%016llx", high, low);
     }
