@@ -57,6 +57,7 @@ KEEPS_LEADING_BLANKS = ("comm_name", "string", "type_name", "win_name")
 KEEPS_BUFFER = re.compile("MPI_(Buffer_attach|.*_attach_buffer|Win_attach|Win_create)$")
 # Functions that do not access their buffer.
 IGNORES_BUFFER = re.compile("MPI_(Get_address|Free_mem|Win_detach|File_.*_end)$")
+OLD_ADDRESSES = ("address", "array_of_displacements", "displacement", "extent")
 SUCCEEDED = "if (error == MPI_SUCCESS)"
 
 
@@ -116,7 +117,7 @@ def displacement_count(procedure: Procedure, name: str) -> str:
 
 
 def convert_address(procedure: Procedure, argument: Argument) -> Conversion:
-    """Converts an INTEGER(KIND=MPI_ADDRESS_KIND), which is twice as wide as an MPI_Aint."""
+    """Converts an INTEGER(KIND=MPI_ADDRESS_KIND), which with ILP32 is wider than an MPI_Aint."""
     name = argument.name
     if procedure.function in WIDE_CALLEES:
         return Conversion(f"*{name}" if argument.by_value_in_c else name)
@@ -136,6 +137,13 @@ def convert_address(procedure: Procedure, argument: Argument) -> Conversion:
         return converted("MPI_Aint", name, f"faasm_mpi_size(&call, *{name}, {error})")
     cast = "(uintptr_t)" if name in ("address", "baseptr") else ""
     return returned("MPI_Aint", name, f"{SUCCEEDED} *{name} = {cast}c_{name};")
+
+
+def convert_old_address(name: str) -> Conversion:
+    """Converts the default integers that the removed functions have in place of an MPI_Aint."""
+    if name == "array_of_displacements":
+        return converted("MPI_Aint *", name, f"faasm_mpi_old_displacements(&call, {name}, *count)")
+    return returned("MPI_Aint", name, f"{SUCCEEDED} *{name} = (int)c_{name};")
 
 
 def convert_attribute(procedure: Procedure, argument: Argument) -> Conversion:
@@ -211,6 +219,8 @@ def convert(procedure: Procedure, argument: Argument) -> Conversion:
         return convert_string(argument)
     if argument.type is Type.ADDRESS:
         return convert_address(procedure, argument)
+    if procedure.function in REMOVED and name in OLD_ADDRESSES:
+        return convert_old_address(name)
     if argument.type is Type.STATUS:
         return Conversion(f"faasm_mpi_status({name})")
     if argument.by_value_in_c:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from pathlib import Path
 
@@ -18,8 +19,6 @@ FORTRAN_CONSTANTS = {
     "MPI_TAG": 2,
     "MPI_ERROR": 3,
 }
-# `BasicType::FORTRAN_AINT` of the host, which has 8 bytes.
-FORTRAN_AINT = 0x204
 
 # The special variables, with their types and shapes. runtime/sentinels.c defines their storage.
 SENTINELS = {
@@ -46,13 +45,17 @@ F08_CALLBACKS = ("MPI_Datarep_conversion_function_c",)
 def read_constants(sdk: Path) -> dict[str, tuple[str, int]]:
     """Returns the C type and the Fortran value of each constant that Fortran has."""
     constants = {name: ("int", value) for name, value in FORTRAN_CONSTANTS.items()}
+    wide = {name: value for name, _, value in read_table(sdk / "mpi/constants-lp64.tsv")}
+    if os.environ["FAASM_ABI"] != "lp64":
+        # Fortran's addresses have 8 bytes with both ABIs.
+        wide = {"MPI_AINT": wide["MPI_AINT"]}
     for name, c_type, value in read_table(sdk / "mpi/constants.tsv"):
         if name.startswith(("MPI_T_", "MPI_F_")) or c_type.endswith("*"):
             continue
         if c_type == "alias":
             constants[name] = constants[value]
-        elif name == "MPI_AINT":
-            constants[name] = (c_type, FORTRAN_AINT)
+        elif name in wide:
+            constants[name] = (c_type, int(wide[name], 0))
         else:
             # The maximum lengths of strings include a terminator only in C.
             constants[name] = (c_type, int(value, 0) - name.startswith("MPI_MAX_"))

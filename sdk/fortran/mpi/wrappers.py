@@ -77,9 +77,9 @@ def section_owner(procedure: Procedure) -> str | None:
     if procedure.base.endswith("_init"):
         fields.append(".is_persistent = true")
     if procedure.has("target_rank"):
-        fields.append(".object = *win, .target = *target_rank")
+        fields.append(".object = (uintptr_t)*win, .target = *target_rank")
     if procedure.base.endswith("_begin"):
-        fields.append(".object = *fh")
+        fields.append(".object = (uintptr_t)*fh")
     return ", ".join(fields) or None
 
 
@@ -97,7 +97,7 @@ def section_hooks(procedure: Procedure, copies_sections: bool) -> Conversion:
     if SYNCHRONIZES.match(base):
         handle = "*win" if procedure.has("win") else "*fh"
         target = "*rank" if procedure.has("rank") else "MPI_ANY_SOURCE"
-        before = f"void *object = {handle}; uint64_t issued = faasm_mpi_issued();"
+        before = f"uintptr_t object = (uintptr_t){handle}; uint64_t issued = faasm_mpi_issued();"
         after = f"if (error == MPI_SUCCESS) faasm_mpi_synchronized(object, {target}, issued);"
         return Conversion("", before, after)
     owner = section_owner(procedure)

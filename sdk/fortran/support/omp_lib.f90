@@ -1,19 +1,21 @@
 ! OpenMP's modules. They add routines of OpenMP 4.5 and 5 to those of omp_lib.h.
 module omp_lib_handles
+  use, intrinsic :: iso_c_binding, only: c_intptr_t
   implicit none
+  private :: c_intptr_t
   ! Flang stores 8 bytes in the event of a `detach` clause.
   integer(4), parameter :: omp_event_handle_kind = 8
-  integer(4), parameter :: omp_allocator_handle_kind = 4, omp_memspace_handle_kind = 4, omp_alloctrait_key_kind = 4, &
-    omp_alloctrait_val_kind = 4, omp_pause_resource_kind = 4
+  integer(4), parameter :: omp_allocator_handle_kind = c_intptr_t, omp_memspace_handle_kind = c_intptr_t, &
+    omp_alloctrait_key_kind = 4, omp_alloctrait_val_kind = c_intptr_t, omp_pause_resource_kind = 4
   integer(4), parameter :: omp_pause_soft = 1, omp_pause_hard = 2
-  integer(4), parameter :: omp_default_mem_space = 0, omp_large_cap_mem_space = 1, omp_const_mem_space = 2, &
+  integer(c_intptr_t), parameter :: omp_default_mem_space = 0, omp_large_cap_mem_space = 1, omp_const_mem_space = 2, &
     omp_high_bw_mem_space = 3, omp_low_lat_mem_space = 4
-  integer(4), parameter :: omp_null_allocator = 0, omp_default_mem_alloc = 1, omp_large_cap_mem_alloc = 2, &
+  integer(c_intptr_t), parameter :: omp_null_allocator = 0, omp_default_mem_alloc = 1, omp_large_cap_mem_alloc = 2, &
     omp_const_mem_alloc = 3, omp_high_bw_mem_alloc = 4, omp_low_lat_mem_alloc = 5, omp_cgroup_mem_alloc = 6, &
     omp_pteam_mem_alloc = 7, omp_thread_mem_alloc = 8
   integer(4), parameter :: omp_atk_sync_hint = 1, omp_atk_alignment = 2, omp_atk_access = 3, omp_atk_pool_size = 4, &
     omp_atk_fallback = 5, omp_atk_fb_data = 6, omp_atk_pinned = 7, omp_atk_partition = 8
-  integer(4), parameter :: omp_atv_false = 0, omp_atv_true = 1, omp_atv_contended = 3, omp_atv_uncontended = 4, &
+  integer(c_intptr_t), parameter :: omp_atv_false = 0, omp_atv_true = 1, omp_atv_contended = 3, omp_atv_uncontended = 4, &
     omp_atv_serialized = 5, omp_atv_sequential = 5, omp_atv_private = 6, omp_atv_all = 7, omp_atv_thread = 8, &
     omp_atv_pteam = 9, omp_atv_cgroup = 10, omp_atv_default_mem_fb = 11, omp_atv_null_fb = 12, &
     omp_atv_abort_fb = 13, omp_atv_allocator_fb = 14, omp_atv_environment = 15, omp_atv_nearest = 16, &

@@ -7,7 +7,7 @@ subroutine probe(n)
   type(callback) :: sample
   pointer(address, pointee)
   integer(merge(4, -1, selected_real_kind(1) == 4 .and. selected_real_kind(30) == 16)) :: real_kinds
-  integer(merge(4, -1, storage_size(sample) == 32)) :: procedure_pointer_size
+  integer(merge(4, -1, storage_size(sample) == 8 * POINTER_BYTES)) :: procedure_pointer_size
   integer(merge(4, -1, kind(address) == 8)) :: cray_pointer_size
   integer(8) :: n
   real :: values(n)

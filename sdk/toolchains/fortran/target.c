@@ -1,4 +1,4 @@
-// Describes wasm32 to flang's front end. This library runs on the build machine, preloaded into flang.
+// Describes WebAssembly to flang's front end. This library runs on the build machine, preloaded into flang.
 //
 // Flang keeps the kinds and sizes of its target in a TargetCharacteristics object. No option enables real(16), which
 // Debian's build omits, or disables real(2), and plugins run only after semantic analysis. However,
@@ -8,7 +8,7 @@
 // For a 32-bit target, flang also narrows its index type to 32 bits, which silently truncates the trip counts of
 // integer(8) loops and the extents of arrays. Two more interposed calls prevent that.
 //
-// The library includes no header of the C library, so that clang and lld suffice to build it.
+// The recipe defines POINTER_BYTES. The library includes no header of the C library, so that clang and lld suffice to build it.
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -58,17 +58,17 @@ struct target {
 static struct target *target;
 static bool is_described;
 
-static void describe_wasm32(void)
+static void describe_webassembly(void)
 {
     if (target->size[COMPLEX][16] != 32 || target->alignment[REAL][8] != 8 || !target->is_windows ||
         target->procedure_pointer_size != 8 || target->max_size != 32 || target->ieee_features != IEEE_ALL)
         errx(1, "cannot describe WebAssembly to flang: its build or its target triple is not the expected one");
     for (int category = REAL; category <= COMPLEX; category++) {
-        target->alignment[category][2] = target->alignment[category][3] = 0;
+        target->alignment[category][2] = target->alignment[category][3] = target->alignment[category][10] = 0;
         target->alignment[category][16] = 16;
     }
     target->is_windows = false;
-    target->procedure_pointer_size = target->procedure_pointer_alignment = 4;
+    target->procedure_pointer_size = target->procedure_pointer_alignment = POINTER_BYTES;
     target->ieee_features &= ~(IEEE_HALTING | IEEE_STANDARD);
 }
 
@@ -91,7 +91,7 @@ unsigned pointer_width(int architecture)
 {
     static __typeof__(pointer_width) *_Atomic original;
     if (target != NULL && !is_described) {
-        describe_wasm32();
+        describe_webassembly();
         is_described = true;
         // This result only sets the kind of Cray pointers, which must be that of LOC and of MPI's addresses.
         return 64;

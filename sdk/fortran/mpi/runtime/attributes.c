@@ -23,14 +23,19 @@ struct keyval {
     int64_t is_old;
 };
 
-typedef void copy_callback(void **object, int *keyval, int64_t *extra_state, int64_t *in,
+typedef void copy_callback(MPI_Comm *object, int *keyval, int64_t *extra_state, int64_t *in,
                            int64_t *out, int *flag, int *ierror);
-typedef void delete_callback(void **object, int *keyval, int64_t *value, int64_t *extra_state,
+typedef void delete_callback(MPI_Comm *object, int *keyval, int64_t *value, int64_t *extra_state,
                              int *ierror);
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 // Search trees of the live boxes, by address, and of the records, by content.
 static void *boxes, *keyvals;
+
+static int64_t address_of(const void *pointer)
+{
+    return (uintptr_t)pointer;
+}
 
 static int compare_addresses(const void *a, const void *b)
 {
@@ -73,13 +78,14 @@ void *faasm_mpi_box(struct faasm_mpi_call *call, int keyval, int64_t value)
 
 int64_t faasm_mpi_unbox(int keyval, void *value)
 {
-    // C receives a pointer to the value of these predefined attributes. An MPI_Aint is as large as
-    // an `int`.
+    // C receives a pointer to the value of these predefined attributes.
+    if (keyval == MPI_WIN_SIZE)
+        return *(MPI_Aint *)value;
     if ((keyval >= MPI_TAG_UB && keyval <= MPI_UNIVERSE_SIZE) ||
         (keyval >= MPI_WIN_DISP_UNIT && keyval <= MPI_WIN_MODEL))
         return *(int *)value;
     pthread_mutex_lock(&lock);
-    int64_t result = is_box(keyval, value) ? ((struct box *)value)->value : (uintptr_t)value;
+    int64_t result = is_box(keyval, value) ? ((struct box *)value)->value : address_of(value);
     pthread_mutex_unlock(&lock);
     return result;
 }
@@ -96,7 +102,7 @@ void faasm_mpi_drop(int keyval, void *value)
 
 // The predefined callbacks.
 
-void mpi_comm_null_copy_fn_(void **object, int *keyval, int64_t *extra_state, int64_t *in,
+void mpi_comm_null_copy_fn_(MPI_Comm *object, int *keyval, int64_t *extra_state, int64_t *in,
                             int64_t *out, int *flag, int *ierror)
 {
     (void)object, (void)keyval, (void)extra_state, (void)in, (void)out;
@@ -104,7 +110,7 @@ void mpi_comm_null_copy_fn_(void **object, int *keyval, int64_t *extra_state, in
     *ierror = MPI_SUCCESS;
 }
 
-void mpi_comm_dup_fn_(void **object, int *keyval, int64_t *extra_state, int64_t *in, int64_t *out,
+void mpi_comm_dup_fn_(MPI_Comm *object, int *keyval, int64_t *extra_state, int64_t *in, int64_t *out,
                       int *flag, int *ierror)
 {
     (void)object, (void)keyval, (void)extra_state;
@@ -113,7 +119,7 @@ void mpi_comm_dup_fn_(void **object, int *keyval, int64_t *extra_state, int64_t 
     *ierror = MPI_SUCCESS;
 }
 
-void mpi_dup_fn_(void **object, int *keyval, int *extra_state, int *in, int *out, int *flag,
+void mpi_dup_fn_(MPI_Comm *object, int *keyval, int *extra_state, int *in, int *out, int *flag,
                  int *ierror)
 {
     (void)object, (void)keyval, (void)extra_state;
@@ -122,7 +128,7 @@ void mpi_dup_fn_(void **object, int *keyval, int *extra_state, int *in, int *out
     *ierror = MPI_SUCCESS;
 }
 
-void mpi_comm_null_delete_fn_(void **object, int *keyval, int64_t *value, int64_t *extra_state,
+void mpi_comm_null_delete_fn_(MPI_Comm *object, int *keyval, int64_t *value, int64_t *extra_state,
                               int *ierror)
 {
     (void)object, (void)keyval, (void)value, (void)extra_state;
@@ -149,7 +155,7 @@ void *faasm_mpi_keyval(struct faasm_mpi_call *call, faasm_mpi_procedure copy,
 }
 
 // The callbacks of an old key use only the low half of each value.
-int faasm_mpi_copy_adapter(void *object, int keyval, void *record, void *in, void *out, int *flag)
+int faasm_mpi_copy_adapter(MPI_Comm object, int keyval, void *record, void *in, void *out, int *flag)
 {
     const struct keyval *key = record;
     struct faasm_mpi_call call = {0};
@@ -160,14 +166,14 @@ int faasm_mpi_copy_adapter(void *object, int keyval, void *record, void *in, voi
     if (error != MPI_SUCCESS || !*flag)
         return error;
     // An unchanged address that C has set remains an address for C.
-    if (copy == (uintptr_t)in && copy == value)
+    if (copy == address_of(in) && copy == value)
         *(void **)out = in;
     else
         *(void **)out = faasm_mpi_box(&call, keyval, key->is_old ? (int32_t)copy : copy);
     return call.error;
 }
 
-int faasm_mpi_delete_adapter(void *object, int keyval, void *value, void *record)
+int faasm_mpi_delete_adapter(MPI_Comm object, int keyval, void *value, void *record)
 {
     const struct keyval *key = record;
     int64_t extra_state = key->extra_state, unboxed = faasm_mpi_unbox(keyval, value);

@@ -108,6 +108,8 @@ int faasm_mpi_get_nth_pset(MPI_Session session, MPI_Info info, int n, int *pset_
 MPI_Aint faasm_mpi_displacement(struct faasm_mpi_call *call, int64_t value);
 MPI_Aint faasm_mpi_size(struct faasm_mpi_call *call, int64_t value, int error);
 MPI_Aint *faasm_mpi_displacements(struct faasm_mpi_call *call, const int64_t *values, int count);
+// The same for the default integers of the functions that MPI 3.0 removed.
+MPI_Aint *faasm_mpi_old_displacements(struct faasm_mpi_call *call, const int *values, int count);
 // Returns a temporary for an output array. faasm_mpi_widen copies the elements that were written.
 MPI_Aint *faasm_mpi_narrow_outputs(struct faasm_mpi_call *call, int64_t count);
 void faasm_mpi_widen(int64_t *wide, const MPI_Aint *narrow, int64_t count);
@@ -142,8 +144,8 @@ void faasm_mpi_drop(int keyval, void *value);
 // Returns the `extra_state` of the two adapters. `is_old` selects default integers.
 void *faasm_mpi_keyval(struct faasm_mpi_call *call, faasm_mpi_procedure copy,
                        faasm_mpi_procedure delete, int64_t extra_state, bool is_old);
-int faasm_mpi_copy_adapter(void *object, int keyval, void *record, void *in, void *out, int *flag);
-int faasm_mpi_delete_adapter(void *object, int keyval, void *value, void *record);
+int faasm_mpi_copy_adapter(MPI_Comm object, int keyval, void *record, void *in, void *out, int *flag);
+int faasm_mpi_delete_adapter(MPI_Comm object, int keyval, void *value, void *record);
 
 // ---- grequests.c
 
@@ -184,7 +186,7 @@ void faasm_mpi_finish_sections(struct faasm_mpi_section *sections);
 struct faasm_mpi_owner {
     MPI_Request request;
     bool is_persistent;
-    void *object;
+    uintptr_t object;
     int target;
 };
 
@@ -206,7 +208,7 @@ void faasm_mpi_inspected(int count, const MPI_Request *requests);
 // The number of operations so far, of which a synchronization that starts now completes some.
 uint64_t faasm_mpi_issued(void);
 // `target` is a rank, or MPI_ANY_SOURCE for all.
-void faasm_mpi_synchronized(void *object, int target, uint64_t issued);
+void faasm_mpi_synchronized(uintptr_t object, int target, uint64_t issued);
 int faasm_mpi_request_free(MPI_Request *request);
 // Finishes the operations that have completed since their requests were freed.
 void faasm_mpi_communicated(void);

@@ -6,7 +6,7 @@
 static bool fit(const int64_t *values, int count)
 {
     for (int i = 0; i < count; i++)
-        if (values[i] <= INT32_MIN || values[i] > INT32_MAX)
+        if (values[i] <= INTPTR_MIN || values[i] > INTPTR_MAX)
             return false;
     return true;
 }

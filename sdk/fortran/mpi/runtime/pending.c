@@ -27,15 +27,15 @@ static struct faasm_mpi_section *sections_of(operation *found)
     return (struct faasm_mpi_section *)found;
 }
 
-static operation **bucket_of(const void *handle)
+static operation **bucket_of(uintptr_t handle)
 {
-    return &buckets[(uintptr_t)handle % BUCKETS];
+    return &buckets[handle % BUCKETS];
 }
 
 // Returns the link that points to the request's operation, or to null.
 static operation **find(MPI_Request request)
 {
-    operation **link = bucket_of(request);
+    operation **link = bucket_of((uintptr_t)request);
     while (*link && (!request || (*link)->owner.request != request))
         link = &(*link)->next;
     return link;
@@ -55,7 +55,7 @@ void faasm_mpi_defer(struct faasm_mpi_call *call, struct faasm_mpi_owner owner)
     operation *added = (operation *)call->sections;
     call->sections = NULL;
     pthread_mutex_lock(&lock);
-    operation **bucket = bucket_of(owner.request ? owner.request : owner.object);
+    operation **bucket = bucket_of(owner.request ? (uintptr_t)owner.request : owner.object);
     *added = (operation){.next = *bucket, .owner = owner, .sequence = issued++};
     *bucket = added;
     windowed_requests += owner.request && owner.object;
@@ -113,7 +113,7 @@ uint64_t faasm_mpi_issued(void)
 }
 
 // An operation that has a request stays registered until the program completes that.
-static void synchronize_bucket(operation **link, void *object, int target, uint64_t limit)
+static void synchronize_bucket(operation **link, uintptr_t object, int target, uint64_t limit)
 {
     while (*link) {
         const struct faasm_mpi_owner *owner = &(*link)->owner;
@@ -129,7 +129,7 @@ static void synchronize_bucket(operation **link, void *object, int target, uint6
     }
 }
 
-void faasm_mpi_synchronized(void *object, int target, uint64_t limit)
+void faasm_mpi_synchronized(uintptr_t object, int target, uint64_t limit)
 {
     if (pending) {
         pthread_mutex_lock(&lock);
