@@ -5,11 +5,37 @@ set(CMAKE_SYSTEM_NAME Generic)
 set(CMAKE_SYSTEM_PROCESSOR wasm32)
 set(UNIX TRUE)
 
-set(CMAKE_C_COMPILER "${CMAKE_CURRENT_LIST_DIR}/bin/mpicc")
-set(CMAKE_CXX_COMPILER "${CMAKE_CURRENT_LIST_DIR}/bin/mpicxx")
+# The build tree keeps the ABI with which it was configured, whatever the environment of a later build says.
+set(FAASM_ABI "$ENV{FAASM_ABI}" CACHE STRING "lp64 for a 64-bit long, as on Linux, or ilp32")
+list(APPEND CMAKE_TRY_COMPILE_PLATFORM_VARIABLES FAASM_ABI)
+if(FAASM_ABI)
+  string(TOLOWER "-m${FAASM_ABI}" faasm_abi_option)
+endif()
+
+# CMake would keep the results of its checks, such as the size of a long, if the ABI changed.
+if(NOT DEFINED FAASM_CONFIGURED_ABI)
+  string(TOLOWER "${FAASM_ABI}" faasm_abi)
+  if(NOT faasm_abi)
+    set(faasm_abi ilp32)
+  endif()
+  set(FAASM_CONFIGURED_ABI ${faasm_abi} CACHE INTERNAL "")
+elseif(NOT PROJECT_NAME STREQUAL "CMAKE_TRY_COMPILE")
+  # With a setting in the cache, the compilers ignore the environment.
+  if(FAASM_ABI)
+    string(TOLOWER "${FAASM_ABI}" faasm_abi)
+  else()
+    string(TOLOWER "$ENV{FAASM_ABI}" faasm_abi)
+  endif()
+  if(faasm_abi AND NOT faasm_abi STREQUAL FAASM_CONFIGURED_ABI)
+    message(FATAL_ERROR "This build directory is for ${FAASM_CONFIGURED_ABI}. Delete it to build for ${faasm_abi}.")
+  endif()
+endif()
+
+set(CMAKE_C_COMPILER "${CMAKE_CURRENT_LIST_DIR}/bin/mpicc" ${faasm_abi_option})
+set(CMAKE_CXX_COMPILER "${CMAKE_CURRENT_LIST_DIR}/bin/mpicxx" ${faasm_abi_option})
 # Fortran is optional. Without it, check_language must not find this machine's compiler instead.
-set(CMAKE_Fortran_COMPILER "${CMAKE_CURRENT_LIST_DIR}/bin/mpifort")
-execute_process(COMMAND "${CMAKE_Fortran_COMPILER}" --version RESULT_VARIABLE lacks_fortran OUTPUT_QUIET ERROR_QUIET)
+set(CMAKE_Fortran_COMPILER "${CMAKE_CURRENT_LIST_DIR}/bin/mpifort" ${faasm_abi_option})
+execute_process(COMMAND ${CMAKE_Fortran_COMPILER} --version RESULT_VARIABLE lacks_fortran OUTPUT_QUIET ERROR_QUIET)
 if(lacks_fortran)
   set(CMAKE_Fortran_COMPILER NOTFOUND)
 endif()
@@ -24,9 +50,9 @@ set(THREADS_PREFER_PTHREAD_FLAG TRUE)
 # CMAKE_FIND_ROOT_PATH cannot express that, because it would also hide the directories that a project names later.
 function(faasm_set_search_paths)
   # This directory has the libraries of the libc, for commands such as find_library(M m).
-  execute_process(COMMAND "${CMAKE_C_COMPILER}" -print-file-name=libm.a OUTPUT_VARIABLE libm)
+  execute_process(COMMAND ${CMAKE_C_COMPILER} -print-file-name=libm.a OUTPUT_VARIABLE libm)
   get_filename_component(libraries "${libm}" DIRECTORY)
-  execute_process(COMMAND "${CMAKE_C_COMPILER}" --print-blas-prefix OUTPUT_VARIABLE blas OUTPUT_STRIP_TRAILING_WHITESPACE)
+  execute_process(COMMAND ${CMAKE_C_COMPILER} --print-blas-prefix OUTPUT_VARIABLE blas OUTPUT_STRIP_TRAILING_WHITESPACE)
   # Programs are still found in PATH, but the packages that are installed beside them are not.
   file(TO_CMAKE_PATH "$ENV{PATH}" programs)
   set(CMAKE_FIND_USE_SYSTEM_ENVIRONMENT_PATH FALSE PARENT_SCOPE)

@@ -87,6 +87,7 @@ impl<'a> RoutineCache<'a> {
         let mut hasher = Xxh3::new();
         hasher.update(options.concat().as_bytes());
         hasher.update(&[context.toolchain.has_recent_linker().into()]);
+        hasher.update(context.abi().name().as_bytes());
         hash_files(&mut hasher, vec![kernels])?;
         let objects = home.join(format!("objects/{:016x}", hasher.digest()));
         std::fs::create_dir_all(&objects)

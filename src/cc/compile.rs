@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use wasm_encoder::{CustomSection, Section};
 
+use super::abi::{self, Abi};
 use super::args::{SourceFile, SourceLanguage};
 use super::diagnostics::{self, Diagnostic};
 use super::error::{CcError, CcResult};
@@ -38,6 +39,8 @@ pub struct CompileStep<'a> {
     compiler: Invocation,
     errno: MathErrno,
     output_options: Vec<OsString>,
+    /// Options that record the source's headers.
+    header_options: Vec<OsString>,
     /// The object file, if the step produces one.
     pub object: Option<PathBuf>,
     /// A directory for this step's temporary files.
@@ -85,7 +88,8 @@ impl<'a> CompileStep<'a> {
             compiler.args(sanitizers::options::for_exceptions(request).filter(|_| has_cleanups));
         let errno = MathErrno::new(context, &source.path);
         let compiler = compiler.args_if(errno.is_enabled, &[ERRNO_OPTION]);
-        Self { context, source, compiler, errno, output_options, object, directory }
+        let header_options = abi::note::header_options(context, index);
+        Self { context, source, compiler, errno, output_options, header_options, object, directory }
     }
 
     /// The command that compiles the source if it needs no correction.
@@ -148,10 +152,13 @@ impl<'a> CompileStep<'a> {
 
     fn run_analysed(&self, clang: Invocation) -> CcResult<ToolOutput> {
         let request = &self.context.request;
-        let shows_narrowing = request.has_option(SHOWS_NARROWING);
+        // With LP64, only formats need a correction, and clang's warnings stay as they are.
+        let is_lp64 = self.context.abi() == Abi::Lp64;
+        let shows_narrowing = is_lp64 || request.has_option(SHOWS_NARROWING);
         let hides_narrowing = request.has_option(&["-Wno-shorten-64-to-32"]);
         let narrowing = ["-Wshorten-64-to-32", "-Wno-error=shorten-64-to-32"];
         let clang = clang.args_if(!shows_narrowing && !hides_narrowing, &narrowing);
+        let clang = clang.args(&self.header_options);
         let compile = |remappings: &[OsString], name: &str| {
             diagnostics::run(clang.clone().args(remappings), &self.directory.join(name))
         };
@@ -183,7 +190,7 @@ impl<'a> CompileStep<'a> {
             messages +=
                 &format!("{file}:{}:{}: warning: {message}\n", location.line, location.column);
         }
-        if diagnostics.iter().any(|it| longs::needs_advice(it) && is_shown(it)) {
+        if !is_lp64 && diagnostics.iter().any(|it| longs::needs_advice(it) && is_shown(it)) {
             messages += &format!("{}\n", longs::ADVICE);
         }
         output.stderr.extend(messages.bytes());
@@ -201,7 +208,7 @@ impl<'a> CompileStep<'a> {
         if !self.source.path.is_file() {
             return Ok(Vec::new());
         }
-        let hints = LongHints::of(&read_file(&self.source.path)?);
+        let hints = LongHints::of(&read_file(&self.source.path)?, self.context.abi());
         let is_silent = request.has_option(&["-w"]);
         let checks_formats =
             hints.has_formats && (request.has_option(HIDES_FORMATS) || self.writes_to_stdout());

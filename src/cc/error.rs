@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use super::abi::Abi;
 use super::fortran::Untranslatable;
 
 pub type CcResult<T> = Result<T, CcError>;
@@ -38,8 +39,8 @@ pub enum CcError {
          and recompile the objects with this compiler"
     )]
     MissingSanitizerFunction(String),
-    #[error("the Fortran compiler is not installed; run `faasm setup --lang fortran`")]
-    NoFortran,
+    #[error("the Fortran compiler is not installed for {0}; run `faasm setup --lang fortran`")]
+    NoFortran(Abi),
     #[error("{0} was compiled with flang 19, whose runtime library differs; recompile it")]
     OutdatedFortranObject(String),
     #[error("the static variables need {0} MiB, but a WebAssembly program has less than 4 GiB")]
@@ -59,6 +60,15 @@ pub enum CcError {
     RecursiveResponseFile(PathBuf),
     #[error("FAASM_CC_THREADS must be yes or no")]
     InvalidThreadSetting,
+    #[error("FAASM_ABI must be lp64 or ilp32, but is {0:?}")]
+    InvalidAbi(String),
+    #[error(
+        "cannot link {ilp32}, in which a long has 32 bits, with {lp64}, in which it has 64; \
+         recompile all files with FAASM_ABI=lp64, or all with FAASM_ABI=ilp32"
+    )]
+    MixedAbis { ilp32: String, lp64: String },
+    #[error("failed to convert {} to a 32-bit module: {error}", path.display())]
+    Lowering { path: PathBuf, error: faasm_rewrite::RewriteError },
     #[error(
         "no WebAssembly toolchain found. Run `faasm setup` (in a checkout: ./scripts/setup), or \
          set WASI_SDK_PATH to the directory of a wasi-sdk"

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use faasm_terminal::out;
 
+use super::abi::Abi;
 use super::args::{Request, Stage};
 use super::fortran::libraries::{FortranToolchain, installed_compiler};
 use super::process::{Invocation, joined};
@@ -70,6 +71,10 @@ pub struct BuildContext {
 }
 
 impl BuildContext {
+    pub fn abi(&self) -> Abi {
+        self.toolchain.abi
+    }
+
     /// Clang with the target and headers, for the SDK's own sources. `threaded` selects the
     /// libraries for threads.
     pub fn clang(&self, threaded: bool, exceptions: bool) -> Invocation {
@@ -96,7 +101,7 @@ impl BuildContext {
         let has_threads = self.toolchain.threads.is_some();
         let has_openmp = request.openmp && has_threads && request.thread_setting != Some(false);
         // This directory has `ISO_Fortran_binding.h`, of which clang has an incompatible copy.
-        let fortran = installed_compiler(&self.cache).map(|it| it.join("include"));
+        let fortran = installed_compiler(&self.cache, self.abi()).map(|it| it.join("include"));
         self.clang(threaded, exceptions)
             .args(self.resources.iter().map(|directory| joined("-resource-dir=", directory)))
             .args(fortran.map(|directory| joined("-isystem", directory)))

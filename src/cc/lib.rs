@@ -6,6 +6,7 @@
 //! | file or directory | responsibility |
 //! |---|---|
 //! | `args` | Parsing the command line |
+//! | `abi` | Choosing between a 32-bit and a 64-bit `long`, and lowering wasm64 modules |
 //! | `toolchain`, `flags` | Finding clang and a libc, and the options that they need |
 //! | `builtin_headers` | Hiding clang's headers for other processors |
 //! | `plan` | The steps of a build, their execution and `-###` |
@@ -25,9 +26,10 @@
 //! | `blas` | Compiling the routines of BLAS and LAPACK on demand |
 //! | `process`, `error` | Running tools, and errors |
 //!
-//! There is one kind of object file. It always has atomic instructions and thread-local storage if
+//! There is one kind of object file for each ABI. It always has atomic instructions and thread-local storage if
 //! the toolchain supports threads, and the link step lowers the latter for programs without threads.
 
+mod abi;
 mod args;
 mod blas;
 mod builtin_headers;
@@ -60,6 +62,7 @@ use std::path::{Path, PathBuf};
 
 use faasm_terminal::out;
 
+pub use abi::{Abi, VARIABLE as ABI_VARIABLE};
 pub use args::Wrapper;
 use args::{Command, IgnoredOption, Request, SourceFile, Stage};
 use error::{CcError, CcResult};
@@ -67,6 +70,7 @@ use flags::{BuildContext, installed_blas};
 use fortran::libraries::FortranToolchain;
 pub use fortran::options::is_fortran_source;
 pub use fortran::units::ProgramUnits;
+use objects::LinkerInputs;
 use plan::Plan;
 use toolchain::Toolchain;
 
@@ -93,9 +97,12 @@ fn run(wrapper: Wrapper, args: &[OsString]) -> CcResult<()> {
     let cache = faasm_embedded::cache::cache_dir()?;
     match args::parse(wrapper, args, &sdk)? {
         Command::Print(text) => Ok(out::line(text)?),
-        Command::PrintToolchain => Ok(out::line(Toolchain::find(&sdk, &cache)?.summary())?),
-        Command::PrintFortranIncludes => {
-            let directory = FortranToolchain::get(&sdk, &cache)?.include_directories().next_back();
+        Command::PrintToolchain(abi) => {
+            Ok(out::line(Toolchain::find(&sdk, &cache, abi)?.summary())?)
+        }
+        Command::PrintFortranIncludes(abi) => {
+            let fortran = FortranToolchain::get(&sdk, &cache, abi)?;
+            let directory = fortran.include_directories().next_back();
             Ok(directory.map_or(Ok(()), |directory| out::line(directory.display()))?)
         }
         Command::PrintBlasPrefix => {
@@ -105,15 +112,19 @@ fn run(wrapper: Wrapper, args: &[OsString]) -> CcResult<()> {
     }
 }
 
-/// Whether this is the SDK of release 0.3, which lacks sources that the driver needs. A build
+/// Whether this is the SDK of release 0.3 or 0.4, which lacks sources that the driver needs. A build
 /// directory still uses that release's wrappers after the binary has been upgraded.
 fn is_outdated(sdk: &Path) -> bool {
-    sdk.join("src/libc/complex_division.c").is_file()
+    sdk.join("src/libc/complex_division.c").is_file() || sdk.join("src/pthread/entry.s").is_file()
 }
 
 fn build(mut request: Request, sdk: PathBuf, cache: PathBuf) -> CcResult<()> {
-    let toolchain = Toolchain::find(&sdk, &cache)?;
+    // The prebuilt libraries include BLAS.
+    faasm_embedded::prebuilt::unpack_blas()?;
     request.library_directories.extend(installed_blas(&cache).map(|it| it.join("lib")));
+    let inputs = if request.links() { LinkerInputs::read(&request)? } else { Default::default() };
+    let abi = select_abi(&request, &inputs)?;
+    let toolchain = Toolchain::find(&sdk, &cache, abi)?;
     if request.has_cxx() {
         toolchain.require_cxx()?;
     }
@@ -123,7 +134,7 @@ fn build(mut request: Request, sdk: PathBuf, cache: PathBuf) -> CcResult<()> {
         true if !toolchain.reads_flang_ir() => {
             return Err(CcError::MissingPackage("clang-22".into()));
         }
-        true => Some(FortranToolchain::get(&sdk, &cache)?),
+        true => Some(FortranToolchain::get(&sdk, &cache, abi)?),
         false => None,
     };
     let mut context = BuildContext {
@@ -142,6 +153,22 @@ fn build(mut request: Request, sdk: PathBuf, cache: PathBuf) -> CcResult<()> {
             context.warn(format_args!("{option} is ignored: {reason}"));
         }
     }
-    let plan = Plan::new(&context)?;
+    let plan = Plan::new(&context, inputs)?;
     if context.request.dry_run { plan.print() } else { plan.execute() }
+}
+
+/// A link takes the ABI of its objects. Sources never do, because `configure` would then measure one
+/// ABI and `make` would compile for the other.
+fn select_abi(request: &Request, inputs: &LinkerInputs) -> CcResult<Abi> {
+    let chosen = request.chosen_abi;
+    let found =
+        if request.sources.is_empty() { abi::link::of_inputs(request, inputs)? } else { None };
+    let Some((name, abi)) = found else { return Ok(chosen.unwrap_or_default()) };
+    if let Some(chosen) = chosen.filter(|chosen| *chosen != abi) {
+        out::note(format_args!(
+            "faasm-cc: warning: linking for {abi} instead of {chosen}, because {name} was compiled \
+             for {abi}; recompile the objects with FAASM_ABI={chosen}"
+        ));
+    }
+    Ok(abi)
 }

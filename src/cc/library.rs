@@ -11,6 +11,7 @@ use faasm_terminal::out;
 use rayon::prelude::*;
 use xxhash_rust::xxh3::Xxh3;
 
+use super::abi::Abi;
 use super::error::{CcError, CcResult};
 use super::flags::BuildContext;
 use super::inputs::{hash_files, sorted_entries};
@@ -184,12 +185,12 @@ fn objects(context: &BuildContext, variant: LibraryVariant) -> CcResult<Vec<Libr
             return Ok(objects);
         }
         LibraryVariant::SingleThreaded => &["one_thread/*.c"],
-        _ if uses_sdk_pthreads => &["openmp/*.c", "pthread/*.c", "pthread/*.s"],
+        _ if uses_sdk_pthreads => &["openmp/*.c", "pthread/*.c", "pthread/*.S"],
         _ => &["openmp/*.c", "wasi_threads/*.c"],
     };
-    for pattern in
-        ["*.c", "complex/*.c", "conversions/*.c", "libc/*.c", "posix/*.c"].iter().chain(patterns)
-    {
+    let common = ["*.c", "complex/*.c", "conversions/*.c", "libc/*.c", "posix/*.c"];
+    let conversions = (toolchain.abi == Abi::Lp64).then_some(&"lp64/*.c");
+    for pattern in common.iter().chain(conversions).chain(patterns) {
         add(pattern, ObjectGroup::All, &c)?;
     }
 

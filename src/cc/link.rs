@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use super::abi::{self, Abi};
 use super::args::{Stage, response_file};
 use super::blas;
 use super::common_symbols;
@@ -139,7 +140,8 @@ impl<'a> LinkStep<'a> {
         } else {
             SanitizerRuntime::default()
         };
-        let common_symbols = common_symbols::largest_definitions(&objects.uneven_common_symbols());
+        let common_symbols = [objects.uneven_common_symbols(), objects.undefined_critical_locks()];
+        let common_symbols = common_symbols::largest_definitions(&common_symbols.concat());
         // Many makefiles pass `-g` only to the compiler.
         let has_debug_info = request.debug_info || objects.find(|it| it.has_debug_info).is_some();
         let linker = context
@@ -194,6 +196,8 @@ impl<'a> LinkStep<'a> {
         let clang =
             self.context.clang(self.mode.threaded, false).args(["-w", "-fvisibility=default"]);
         let clang = clang.args_if(is_library, &["-fPIC"]);
+        // The assembler would demand a 32-bit index for `call_indirect`, which is invalid in wasm64.
+        let clang = clang.args_if(self.context.abi() == Abi::Lp64, &["-Wa,--no-type-check"]);
         self.preparations.push(clang.arg("-c").arg(source).arg("-o").arg(&object));
         self.add([object]);
     }
@@ -378,6 +382,7 @@ impl<'a> LinkStep<'a> {
             &self.inputs,
             &request.elf_options,
             &system,
+            self.context.abi(),
             &self.context.temporary,
         )
         .map_err(CcError::DynamicLinking)?;
@@ -404,19 +409,29 @@ impl<'a> LinkStep<'a> {
         if output.code != 0 || !module.is_file() {
             return output.report();
         }
-        if self.context.request.stage == Stage::SharedLibrary {
-            dynamic::describe_library(&self.inputs, &self.context.request.elf_options, module)
-                .map_err(CcError::DynamicLinking)?;
-        } else if self.has_undefined_functions(module)? {
+        if self.has_undefined_functions(module)? {
             // The linker names them, with the objects that need them, only if it does not import them.
             let linker = self.linker.clone().without(IMPORT_UNDEFINED);
             let linker = linker.arg("-o").arg(self.context.temporary.join("undefined.wasm"));
             output.stderr = linker.capture_stderr()?.stderr;
         }
-        if !self.context.request.omits_null_checks {
+        output.report()?;
+        self.finish_module(module)
+    }
+
+    fn finish_module(&self, module: &Path) -> CcResult<()> {
+        let request = &self.context.request;
+        if self.context.abi() == Abi::Lp64 {
+            abi::link::lower(module)?;
+        }
+        if request.stage == Stage::SharedLibrary {
+            dynamic::describe_library(&self.inputs, &request.elf_options, module)
+                .map_err(CcError::DynamicLinking)?;
+        }
+        if !request.omits_null_checks {
             null_checks::mark(module)?;
         }
-        output.report()
+        Ok(())
     }
 
     fn has_undefined_functions(&self, module: &Path) -> CcResult<bool> {

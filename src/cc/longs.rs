@@ -1,6 +1,9 @@
-//! Handles programs that assume a 64-bit `long`, which has 32 bits here.
+//! Handles programs that rely on the widths of x86-64 Linux.
 //!
-//! Such programs print an `int64_t`, a time or a file size with `%ld`, and send it as `MPI_LONG`.
+//! With ILP32, such programs print an `int64_t`, a time or a file size with `%ld`, and send it as
+//! `MPI_LONG`. With LP64, they print a `size_t` with `%d`, or an `int` with `%ld`. That works on
+//! x86-64, where every variable argument takes 8 bytes, but here an `int` takes 4.
+//!
 //! Clang's diagnostics say what they should use instead, and the compiler then reads corrected
 //! copies in place of those files. What cannot be corrected gets a warning.
 
@@ -9,13 +12,14 @@ use std::path::PathBuf;
 
 use memchr::memmem;
 
+use super::abi::Abi;
 use super::diagnostics::{Diagnostic, SourceLocation, SourceRange};
 
 pub const NARROWING_FLAG: &str = "shorten-64-to-32";
 /// The flag of the warnings in `sdk/c/longs.h`.
 pub const FILE_FLAG: &str = "user-defined-warnings";
 pub const ADVICE: &str = "faasm-cc: a long has 4 bytes here: use int64_t or long long for larger values, and %lld to \
-     print them";
+     print them, or set FAASM_ABI=lp64 for the 8 bytes of Linux";
 
 /// Types that are `long` on Linux and are routinely stored in one, because their values are small.
 const SMALL_VALUED_TYPES: [&str; 9] = [
@@ -39,7 +43,11 @@ pub struct LongHints {
 }
 
 impl LongHints {
-    pub fn of(source: &[u8]) -> Self {
+    pub fn of(source: &[u8], abi: Abi) -> Self {
+        if abi == Abi::Lp64 {
+            let has_formats = source.contains(&b'%');
+            return Self { has_formats, has_mpi_long: false, has_binary_io: false };
+        }
         let has =
             |words: &[&str]| words.iter().any(|w| memmem::find(source, w.as_bytes()).is_some());
         let is_format = |start| !length_modifier(&source[start..]).is_empty();
@@ -69,11 +77,19 @@ enum Correction<'a> {
     Format(&'a str),
     /// Appends `_LONG` to the name of this datatype.
     Datatype(&'static str),
+    /// Casts the argument for a `*` in a format.
+    FieldWidth,
 }
 
 fn corrections(diagnostic: &Diagnostic) -> Vec<(&SourceRange, Correction<'_>)> {
     let buffer_is = |kind: &str| diagnostic.message.contains(&format!("'{kind} *'"));
     let datatype = match &*diagnostic.flag {
+        "format" if is_wide_field_width(diagnostic) => {
+            // The ranges are those of the argument and the conversion.
+            return Vec::from_iter(
+                diagnostic.ranges.first().map(|it| (it, Correction::FieldWidth)),
+            );
+        }
         "format" => {
             let fix_its = diagnostic.fix_its.iter();
             return fix_its.map(|(range, text)| (range, Correction::Format(text))).collect();
@@ -84,6 +100,15 @@ fn corrections(diagnostic: &Diagnostic) -> Vec<(&SourceRange, Correction<'_>)> {
     };
     // The ranges are those of the buffer and the datatype.
     Vec::from_iter(diagnostic.ranges.last().map(|range| (range, Correction::Datatype(datatype))))
+}
+
+/// The argument must follow the format in the same file, which is not so if a macro has either.
+fn is_wide_field_width(Diagnostic { message, ranges, .. }: &Diagnostic) -> bool {
+    let [(argument, _), (_, conversion_end)] = &ranges[..] else { return false };
+    message.contains("should have type 'int', but")
+        && (message.ends_with("long'") || message.ends_with("long')"))
+        && argument.file == conversion_end.file
+        && (argument.line, argument.column) > (conversion_end.line, conversion_end.column)
 }
 
 /// Returns the corrected contents of the files that need a correction.
@@ -123,6 +148,11 @@ fn apply(text: &[u8], corrections: &[(&SourceRange, Correction<'_>)]) -> Option<
                 if pair.into_iter().all(is_integer) && pair.into_iter().any(has_modifier) {
                     edits.insert((start.offset, end, new));
                 }
+            }
+            // If the range has a string, it may cover a whole call of a macro.
+            Correction::FieldWidth if old.contains(&b'"') => {}
+            Correction::FieldWidth => {
+                edits.extend([(start.offset, start.offset, "(int)("), (end, end, ")")]);
             }
             // If the datatype is in the arguments of a macro, the range covers the whole macro.
             Correction::Datatype(name) => {

@@ -18,7 +18,7 @@ const SETJMP: &str =
 const EXCEPTIONS: &str = "-Wl,-mllvm,-wasm-enable-eh";
 /// A partial link cannot refer to the thread-local variables of other objects. The linker reports
 /// that while it merges the generated objects, and the driver does not use the merged one.
-const MERGE_ERROR: &str = "R_WASM_MEMORY_ADDR_TLS_SLEB cannot be used against";
+const MERGE_ERROR: &str = "relocation R_WASM_MEMORY_ADDR_TLS_SLEB";
 
 /// The options for linking bitcode into a shared library. Only that link makes it
 /// position-independent.

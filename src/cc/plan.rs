@@ -15,7 +15,7 @@ use super::link::LinkStep;
 use super::objects::LinkerInputs;
 use super::process::{Invocation, ToolOutput};
 use super::threading::ThreadWarning;
-use super::{args, blas, common_symbols, exceptions, lto};
+use super::{abi, args, blas, common_symbols, exceptions, lto};
 
 pub enum Plan<'a> {
     /// One run of a compiler that needs nothing from the driver but its options.
@@ -38,7 +38,7 @@ enum Compilation<'a> {
 }
 
 impl<'a> Plan<'a> {
-    pub fn new(context: &'a BuildContext) -> CcResult<Self> {
+    pub fn new(context: &'a BuildContext, inputs: LinkerInputs) -> CcResult<Self> {
         let request = &context.request;
         // Clang rejects a single output for several sources.
         let is_ambiguous = request.output.is_some() && request.sources.len() > 1;
@@ -48,8 +48,8 @@ impl<'a> Plan<'a> {
             }
             _ if context.fortran.is_some() => false,
             Stage::Preprocess if request.wrapper.fortran && request.link_args.is_empty() => {
-                let flang = FortranToolchain::without_libraries(&context.cache)?.flang();
-                return Ok(Self::Forward(fortran_query(context, &flang)));
+                let flang = FortranToolchain::without_libraries(&context.cache, context.abi())?;
+                return Ok(Self::Forward(fortran_query(context, &flang.flang())));
             }
             Stage::Preprocess => true,
             Stage::Compile => is_ambiguous || request.sources.is_empty(),
@@ -64,8 +64,6 @@ impl<'a> Plan<'a> {
             let copied = file.and_then(|mut file| std::io::copy(&mut std::io::stdin(), &mut file));
             copied.map_err(CcError::file(&path))?;
         }
-        let inputs =
-            if request.links() { LinkerInputs::read(request)? } else { Default::default() };
         let exceptions = exceptions::decide(context, &inputs)?;
         let step = |index: usize| match &context.fortran {
             Some(toolchain) if request.sources[index].is_fortran() => {
@@ -104,6 +102,7 @@ impl<'a> Plan<'a> {
             Self::Forward(clang) => clang.run(),
             Self::Build(plan) => {
                 plan.compile()?;
+                abi::note::print(plan.context);
                 plan.into_link_step()?.map_or(Ok(()), |link| link.run())
             }
         }
@@ -150,6 +149,8 @@ impl<'a> BuildPlan<'a> {
         };
         let objects: Vec<_> = self.compilations.into_iter().filter_map(object).collect();
         self.inputs.add_compiled(request, &objects)?;
+        // This precedes the steps that add objects, which have the ABI of the toolchain.
+        abi::link::of_inputs(request, &self.inputs)?;
         blas::add_routines(self.context, &mut self.inputs)?;
         lto::optimize(self.context, &mut self.inputs)?;
         LinkStep::new(self.context, self.inputs, self.exceptions).map(Some)
@@ -161,7 +162,8 @@ fn fortran_query(context: &BuildContext, flang: &Path) -> Invocation {
     let queries = ["--version", "-v", "-dumpversion"];
     match queries.into_iter().find(|query| context.request.has_option(&[query])) {
         Some(query) => {
-            Invocation::new(flang).args(["--driver-mode=flang", "--target=wasm32-wasip1", query])
+            let target = format!("--target={}", context.toolchain.target(false));
+            Invocation::new(flang).args(["--driver-mode=flang", &target, query])
         }
         None => forwarded(context),
     }

@@ -3,11 +3,15 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use super::abi::Abi;
 use super::error::{CcError, CcResult};
 use super::process::{Invocation, find_program, joined};
 
 /// Where `sdk/toolchains/c/build` installs the toolchain in the cache.
 const CACHED_TOOLCHAIN: &str = "c/llvm-22-1";
+const CACHED_LP64_TOOLCHAIN: &str = "c-lp64/llvm-22-1";
+/// In glibc, and in the libc for LP64, these types are `long`. Clang would make them `long long`.
+const LP64_TYPES: [&str; 3] = ["INT64", "INT_LEAST64", "INT_FAST64"];
 /// Where faasm 0.3 and earlier installed theirs.
 const OUTDATED_TOOLCHAIN: &str = "toolchain";
 /// The directory of the libraries for threads in both.
@@ -20,11 +24,12 @@ const LLVM_VERSIONS: std::ops::RangeInclusive<u32> = 14..=22;
 #[derive(Debug, Clone, Default)]
 pub struct Toolchain {
     pub description: String,
+    pub abi: Abi,
     pub clang: PathBuf,
     /// The major version of LLVM.
     llvm: u32,
     target: &'static str,
-    /// Options that select the headers and libraries.
+    /// Options that select the headers and libraries, and define what those need.
     pub search_options: Vec<OsString>,
     /// The directory that contains the headers of the libc and the C++ library.
     pub headers: PathBuf,
@@ -60,7 +65,10 @@ pub struct DebianLibraries {
 
 impl Toolchain {
     /// Returns the first toolchain that exists, in the order that `sdk/c/README.md` lists.
-    pub fn find(sdk: &Path, cache: &Path) -> CcResult<Self> {
+    pub fn find(sdk: &Path, cache: &Path, abi: Abi) -> CcResult<Self> {
+        if abi == Abi::Lp64 {
+            return Self::lp64(&cache.join(CACHED_LP64_TOOLCHAIN), sdk);
+        }
         let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
         if let Some(root) = variable("WASI_SDK_PATH") {
             return Self::wasi_sdk(Path::new(&root));
@@ -70,17 +78,34 @@ impl Toolchain {
         }
         faasm_embedded::prebuilt::install_c_toolchain(&cache.join(CACHED_TOOLCHAIN))?;
         if cache.join(CACHED_TOOLCHAIN).is_dir() {
-            let toolchain = Self::cached(&cache.join(CACHED_TOOLCHAIN), sdk)?;
+            let toolchain = Self::cached(&cache.join(CACHED_TOOLCHAIN), sdk, "wasm32-wasip1")?;
             return Ok(Self { has_accurate_math: true, ..toolchain });
         }
         let outdated = cache.join(OUTDATED_TOOLCHAIN);
         if outdated.join("ready").exists() {
-            return Ok(Self { is_outdated: true, ..Self::cached(&outdated, sdk)? });
+            return Ok(Self {
+                is_outdated: true,
+                ..Self::cached(&outdated, sdk, "wasm32-wasip1")?
+            });
         }
         if Path::new("/opt/wasi-sdk/bin/clang").exists() {
             return Self::wasi_sdk(Path::new("/opt/wasi-sdk"));
         }
         Self::debian(sdk, newest_debian_clang().ok_or(CcError::NoToolchain)?)
+    }
+
+    /// No other toolchain has libraries for this ABI. They are built now if they are missing.
+    fn lp64(root: &Path, sdk: &Path) -> CcResult<Self> {
+        faasm_embedded::prebuilt::install_lp64_toolchain(root)?;
+        let mut toolchain = Self::cached(root, sdk, "wasm64-wasip1")?;
+        for name in LP64_TYPES {
+            for (sign, definition) in [("", "long"), ("U", "unsigned long")] {
+                let name = format!("__{sign}{name}_TYPE__");
+                let options = [format!("-U{name}"), format!("-D{name}={definition}")];
+                toolchain.search_options.extend(options.map(OsString::from));
+            }
+        }
+        Ok(Self { abi: Abi::Lp64, has_accurate_math: true, ..toolchain })
     }
 
     fn wasi_sdk(root: &Path) -> CcResult<Self> {
@@ -103,12 +128,12 @@ impl Toolchain {
             llvm,
             target: if has_new_target { "wasm32-wasip1" } else { "wasm32-wasi" },
             archiver: (llvm < 19).then(|| root.join("bin/llvm-ar")),
-            ..Self::with_sysroot(&sysroot)
+            ..Self::with_sysroot(&sysroot, "wasm32-wasip1")
         })
     }
 
     /// The toolchain that `faasm setup` builds. It has its own clang only if the system had none.
-    fn cached(root: &Path, sdk: &Path) -> CcResult<Self> {
+    fn cached(root: &Path, sdk: &Path, target: &'static str) -> CcResult<Self> {
         let clang = Some(root.join("bin/clang-22"))
             .filter(|clang| clang.exists())
             .or_else(|| find_program("clang-22"))
@@ -117,8 +142,8 @@ impl Toolchain {
             description: format!("clang-22 with the libc in {}", root.display()),
             clang,
             llvm: 22,
-            target: "wasm32-wasip1",
-            ..Self::with_sysroot(&root.join("sysroot"))
+            target,
+            ..Self::with_sysroot(&root.join("sysroot"), target)
         };
         toolchain.search_options.extend([
             joined("-resource-dir=", root.join("resource")),
@@ -128,11 +153,11 @@ impl Toolchain {
         Ok(toolchain)
     }
 
-    fn with_sysroot(sysroot: &Path) -> Self {
-        let libraries = sysroot.join("lib/wasm32-wasip1");
+    fn with_sysroot(sysroot: &Path, target: &str) -> Self {
+        let libraries = sysroot.join("lib").join(target);
         let threads = [
             (libraries.join(THREADED_DIRECTORY), true),
-            (sysroot.join("lib/wasm32-wasip1-threads"), false),
+            (sysroot.join(format!("lib/{target}-threads")), false),
         ];
         let threads = threads.into_iter().find(|(directory, _)| directory.join("libc.a").exists());
         Self {

@@ -22,4 +22,9 @@ pub enum SdkError {
     Unpack { from: PathBuf, to: PathBuf, error: io::Error },
     #[error("failed to install clang 22 ({0}); run `faasm setup`")]
     NoCompiler(io::Error),
+    #[error(
+        "failed to install the toolchain for lp64 ({0}); run `faasm setup --abi lp64`, or select \
+         ilp32 with FAASM_ABI or in faasm.toml"
+    )]
+    NoLp64Toolchain(io::Error),
 }

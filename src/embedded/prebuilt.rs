@@ -19,26 +19,49 @@ pub fn python_runtime() -> Result<Option<PathBuf>, SdkError> {
     ensure_unpacked("python-prebuilt")
 }
 
-/// Unpacks the libraries for C and C++. Returns whether this installation has them.
-pub fn unpack_c_libraries() -> Result<bool, SdkError> {
-    ensure_unpacked("lapack")?;
-    Ok(ensure_unpacked("c")?.is_some())
+/// Unpacks BLAS and LAPACK, if this installation has them.
+pub fn unpack_blas() -> Result<(), SdkError> {
+    ensure_unpacked("lapack").map(drop)
+}
+
+/// Unpacks all libraries for C and C++ that this installation has.
+pub fn unpack_c_libraries() -> Result<(), SdkError> {
+    ["lapack", "c", "c-lp64"].into_iter().try_for_each(|kind| ensure_unpacked(kind).map(drop))
 }
 
 /// If this installation has prebuilt libraries, completes the toolchain in `home` with a clang,
-/// which is too large to ship. Unlike `faasm setup`, this changes nothing outside the cache.
+/// which is too large to ship.
 pub fn install_c_toolchain(home: &Path) -> Result<(), SdkError> {
+    if ensure_unpacked("c")?.is_none() {
+        return Ok(());
+    }
+    complete_toolchain(home, "ilp32", SdkError::NoCompiler)
+}
+
+/// The same for a 64-bit `long`. Without prebuilt libraries, it builds them.
+pub fn install_lp64_toolchain(home: &Path) -> Result<(), SdkError> {
+    ensure_unpacked("c-lp64")?;
+    complete_toolchain(home, "lp64", SdkError::NoLp64Toolchain)
+}
+
+/// Unlike `faasm setup`, this changes nothing outside the cache.
+fn complete_toolchain(
+    home: &Path,
+    abi: &str,
+    failed: fn(io::Error) -> SdkError,
+) -> Result<(), SdkError> {
     // This is a link to the compiler's own headers.
-    if !unpack_c_libraries()? || home.join("resource/include").is_dir() {
+    if home.join("resource/include").is_dir() {
         return Ok(());
     }
     let mut installer = Command::new(files::ensure_unpacked()?.join("sdk/toolchains/c/build"));
+    installer.args(["--abi", abi]);
     installer.env("FAASM_CACHE", cache::cache_dir()?).env("FAASM_SYSTEM_PACKAGES", "no");
     // The compiler's own input and output may be pipes.
     match installer.stdin(Stdio::null()).stdout(io::stderr()).status() {
         Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(SdkError::NoCompiler(io::Error::other(status.to_string()))),
-        Err(error) => Err(SdkError::NoCompiler(error)),
+        Ok(status) => Err(failed(io::Error::other(status.to_string()))),
+        Err(error) => Err(failed(error)),
     }
 }
 

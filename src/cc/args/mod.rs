@@ -16,6 +16,7 @@ use linker::PendingValue;
 use mpi::MpiCommand;
 pub use request::{IgnoredOption, LinkArg, Request, SourceFile, SourceLanguage, Stage, Wrapper};
 
+use super::abi::Abi;
 use super::error::{CcError, CcResult};
 use super::fortran;
 
@@ -46,9 +47,9 @@ const PROBE_PATHS: &[&str] = &[
 #[derive(Debug)]
 pub enum Command {
     Print(String),
-    PrintToolchain,
+    PrintToolchain(Abi),
     PrintBlasPrefix,
-    PrintFortranIncludes,
+    PrintFortranIncludes(Abi),
     Build(Box<Request>),
 }
 
@@ -58,20 +59,24 @@ pub fn parse(mut wrapper: Wrapper, args: &[OsString], sdk: &Path) -> CcResult<Co
         wrapper.mpi = true;
         args.remove(0);
     }
+    let chosen_abi = Abi::chosen(&args)?;
     if wrapper.mpi {
         args = match mpi::parse(wrapper, args, sdk) {
             MpiCommand::Print(text) => return Ok(Command::Print(text)),
-            MpiCommand::PrintFortranIncludes => return Ok(Command::PrintFortranIncludes),
+            MpiCommand::PrintFortranIncludes => {
+                return Ok(Command::PrintFortranIncludes(chosen_abi.unwrap_or_default()));
+            }
             MpiCommand::Compile(args) => args,
         };
     }
     if args.iter().any(|arg| arg == "--print-toolchain") {
-        return Ok(Command::PrintToolchain);
+        return Ok(Command::PrintToolchain(chosen_abi.unwrap_or_default()));
     }
     if args.iter().any(|arg| arg == "--print-blas-prefix") {
         return Ok(Command::PrintBlasPrefix);
     }
     let mut request = ArgumentParser::parse(wrapper, args)?;
+    request.chosen_abi = chosen_abi;
     request.thread_setting = match std::env::var_os("FAASM_CC_THREADS") {
         Some(value) if value == "yes" => Some(true),
         Some(value) if value == "no" => Some(false),
@@ -249,6 +254,7 @@ impl ArgumentParser {
             "-s" => request.elf_options.push("--strip-all".into()),
             "-mnull-checks" => request.omits_null_checks = false,
             "-mno-null-checks" => request.omits_null_checks = true,
+            _ if Abi::from_option(text).is_some() => {}
             "-static" => request.is_static = true,
             _ if foreign::is_for_profiles(text) => request.profile_options.push(text.to_owned()),
             _ if text.starts_with("-fno-")

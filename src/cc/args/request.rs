@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use crate::abi::Abi;
 use crate::fortran::options::FortranOptions;
 
 /// The name under which the driver was invoked.
@@ -98,6 +99,8 @@ pub struct Request {
     /// Whether a build system is testing the compiler. Undefined functions are errors then, and
     /// nobody reads the driver's advice.
     pub is_probe: bool,
+    /// `-mlp64`, `-milp32` or `FAASM_ABI`.
+    pub chosen_abi: Option<Abi>,
     pub sources: Vec<SourceFile>,
     pub output: Option<PathBuf>,
 

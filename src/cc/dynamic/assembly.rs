@@ -6,12 +6,13 @@ use std::fmt::{self, Display, Formatter};
 use wasmparser::{FuncType, ValType};
 
 use super::library::LibraryExport;
+use crate::abi::Abi;
 
 /// Finds the target of a stub that has none yet.
 pub const FIND_FUNCTION: &str = "faasm_linked_find";
-/// The layout of `struct ProgramSymbol`, in bytes.
-const ENTRY_SIZE: usize = 20;
-const ADDRESS_OFFSET: usize = 8;
+/// The layout of `struct ProgramSymbol`, in words of the size of a pointer.
+const ENTRY_WORDS: usize = 5;
+const ADDRESS_WORD: usize = 2;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ProgramSymbolKind {
@@ -32,21 +33,23 @@ pub struct ProgramSymbol {
 pub struct GlueAssembly<'a> {
     pub description: &'a [u8],
     pub symbols: &'a BTreeMap<String, ProgramSymbol>,
+    pub abi: Abi,
 }
 
 impl Display for GlueAssembly<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        writeln!(f, ".functype {FIND_FUNCTION} (i32) -> (i32)")?;
+        let pointer = self.abi.size_type();
+        writeln!(f, ".functype {FIND_FUNCTION} ({pointer}) -> ({pointer})")?;
         writeln!(f, ".tabletype __indirect_function_table, funcref")?;
         let description = format!(".asciz \"{}\"", escape(self.description));
         write_variable(f, "faasm_program_description", &description, self.description.len() + 1)?;
-        let count = self.symbols.len();
-        write_variable(f, "faasm_program_symbol_count", &format!(".int32 {count}"), 4)?;
+        let count = self.word(&self.symbols.len().to_string());
+        write_variable(f, "faasm_program_symbol_count", &count, self.word_bytes())?;
         self.write_table(f)?;
         for (index, (name, symbol)) in self.symbols.iter().enumerate() {
             match &symbol.kind {
                 ProgramSymbolKind::Imported(LibraryExport::Function(ty)) => {
-                    write_stub(f, name, ty, index * ENTRY_SIZE)?;
+                    self.write_stub(f, name, ty, index)?;
                 }
                 ProgramSymbolKind::Imported(LibraryExport::Data { size, alignment_log2 }) => {
                     writeln!(f, ".section .bss.copy{index},\"\",@\n.p2align {alignment_log2}")?;
@@ -61,6 +64,14 @@ impl Display for GlueAssembly<'_> {
 }
 
 impl GlueAssembly<'_> {
+    fn word_bytes(&self) -> usize {
+        self.abi.pointer_bytes() as usize
+    }
+
+    fn word(&self, value: &str) -> String {
+        format!(".int{} {value}", 8 * self.word_bytes())
+    }
+
     fn write_table(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let (mut names, mut entries) = (Vec::<u8>::new(), Vec::new());
         let mut intern = |name: &str| {
@@ -83,38 +94,48 @@ impl GlueAssembly<'_> {
                 copy_size.unwrap_or(0).to_string(),
                 symbol.system_name.as_deref().map_or_else(|| "0".to_owned(), &mut intern),
             ];
-            entries.extend(fields.map(|field| format!(".int32 {field}")));
+            entries.extend(fields.map(|field| self.word(&field)));
         }
         // The padding keeps an empty table from being an empty section.
-        entries.push(".int32 0".to_owned());
-        let size = self.symbols.len() * ENTRY_SIZE + 4;
+        entries.push(self.word("0"));
+        let size = entries.len() * self.word_bytes();
         write_variable(f, "faasm_program_symbols", &entries.join("\n"), size)?;
         let text = format!(".asciz \"{}\"", escape(&names));
         write_variable(f, "faasm_program_names", &text, names.len() + 1)
     }
+
+    /// Writes a function that calls the target in the table entry with this index. It is weak,
+    /// because objects whose symbols are unknown may define the name too.
+    fn write_stub(
+        &self,
+        f: &mut Formatter<'_>,
+        name: &str,
+        ty: &FuncType,
+        index: usize,
+    ) -> fmt::Result {
+        let list = |types: &[ValType]| types.iter().map(ToString::to_string).collect::<Vec<_>>();
+        let signature =
+            format!("({}) -> ({})", list(ty.params()).join(", "), list(ty.results()).join(", "));
+        let pointer = self.abi.size_type();
+        let target = ty.params().len();
+        let entry = index * ENTRY_WORDS * self.word_bytes();
+        let address = entry + ADDRESS_WORD * self.word_bytes();
+        writeln!(f, ".section .text.{name},\"\",@\n.weak {name}\n.type {name},@function\n{name}:")?;
+        writeln!(f, ".functype {name} {signature}\n.local {pointer}")?;
+        writeln!(f, "{pointer}.const 0\n{pointer}.load faasm_program_symbols+{address}")?;
+        writeln!(f, "local.tee {target}\n{pointer}.eqz\nif")?;
+        writeln!(f, "{pointer}.const faasm_program_symbols+{entry}")?;
+        writeln!(f, "call {FIND_FUNCTION}\nlocal.set {target}\nend_if")?;
+        for local in 0..=target {
+            writeln!(f, "local.get {local}")?;
+        }
+        writeln!(f, "call_indirect {signature}\nend_function")
+    }
 }
 
 fn write_variable(f: &mut Formatter<'_>, name: &str, contents: &str, size: usize) -> fmt::Result {
-    writeln!(f, ".section .data.{name},\"\",@\n.globl {name}\n.p2align 2")?;
+    writeln!(f, ".section .data.{name},\"\",@\n.globl {name}\n.p2align 3")?;
     writeln!(f, "{name}:\n{contents}\n.size {name}, {size}")
-}
-
-/// Writes a function that calls the target in the table entry at `offset`. It is weak, because
-/// objects whose symbols are unknown may define the name too.
-fn write_stub(f: &mut Formatter<'_>, name: &str, ty: &FuncType, offset: usize) -> fmt::Result {
-    let list = |types: &[ValType]| types.iter().map(ToString::to_string).collect::<Vec<_>>();
-    let signature =
-        format!("({}) -> ({})", list(ty.params()).join(", "), list(ty.results()).join(", "));
-    let target = ty.params().len();
-    writeln!(f, ".section .text.{name},\"\",@\n.weak {name}\n.type {name},@function\n{name}:")?;
-    writeln!(f, ".functype {name} {signature}\n.local i32")?;
-    writeln!(f, "i32.const 0\ni32.load faasm_program_symbols+{}", offset + ADDRESS_OFFSET)?;
-    writeln!(f, "local.tee {target}\ni32.eqz\nif\ni32.const faasm_program_symbols+{offset}")?;
-    writeln!(f, "call {FIND_FUNCTION}\nlocal.set {target}\nend_if")?;
-    for local in 0..=target {
-        writeln!(f, "local.get {local}")?;
-    }
-    writeln!(f, "call_indirect {signature}\nend_function")
 }
 
 fn escape(bytes: &[u8]) -> String {

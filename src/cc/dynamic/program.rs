@@ -12,6 +12,7 @@ use super::library::{LibraryExport, read_needed};
 use super::options::DynamicOptions;
 use super::symbols::{UserSymbols, rename_symbols, split_objects};
 use super::{read_file, write_file};
+use crate::abi::Abi;
 use crate::objects::LinkerInputs;
 use crate::objects::symbols::{ObjectSymbols, SymbolDefinition};
 
@@ -41,6 +42,7 @@ pub fn program_glue(
     inputs: &LinkerInputs,
     elf_options: &[String],
     system: &[PathBuf],
+    abi: Abi,
     directory: &Path,
 ) -> Result<ProgramGlue> {
     let options = DynamicOptions::parse(elf_options)?;
@@ -64,8 +66,8 @@ pub fn program_glue(
     }
     let objects = system.keep_overridden(&mut symbols, directory)?;
     let assembly = directory.join("dynamic.s");
-    let text = GlueAssembly { description: &description.bytes, symbols: &symbols }.to_string();
-    write_file(&assembly, text.as_bytes())?;
+    let glue = GlueAssembly { description: &description.bytes, symbols: &symbols, abi };
+    write_file(&assembly, glue.to_string().as_bytes())?;
     let imports = libraries.iter().flat_map(|it| &it.imports);
     let wanted = imports.filter(|name| user.defined.contains_key(*name)).cloned();
     let undefined = wanted.chain([FIND_FUNCTION.to_owned()]).collect();

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use faasm_terminal::out;
 
+use super::super::abi::Abi;
 use super::super::args::{SourceFile, Stage};
 use super::super::compile::stdin_path;
 use super::super::error::{CcError, CcResult};
@@ -13,10 +14,25 @@ use super::super::process::{Invocation, ToolOutput, joined, read_file, write_fil
 use super::dependencies::{self, DependencyRule};
 use super::extensions::{MissingExtensions, PreprocessedSource};
 use super::libraries::FortranToolchain;
-use super::{Untranslatable, fir, ir, matmul, openmp, options, overflow, quad_constants, repairs};
+use super::{
+    Untranslatable, fir, ir, matmul, openmp, options, overflow, quad_constants, repairs,
+    value_structures,
+};
 
-/// A target of flang whose types have the sizes and alignments of wasm32's.
-const STAND_IN: &str = "i686-w64-windows-gnu";
+/// For each ABI, a target of flang whose types have the same sizes and alignments, and the macros that
+/// describe the real target.
+const ILP32_TARGET: [&str; 4] =
+    ["-triple", "i686-w64-windows-gnu", "-D__SIZEOF_POINTER__=4", "-D__wasm32__=1"];
+const LP64_TARGET: [&str; 8] = [
+    "-triple",
+    "x86_64-w64-windows-gnu",
+    "-U__x86_64__",
+    "-U__x86_64",
+    "-D__SIZEOF_POINTER__=8",
+    "-D__wasm64__=1",
+    "-D__LP64__=1",
+    "-D_LP64=1",
+];
 /// Flang's own optimizations run, but LLVM's are left to clang, which knows the real target.
 const WITHOUT_LLVM_PASSES: [&str; 4] =
     ["-mllvm", "-opt-bisect-limit=0", "-mllvm", "-opt-bisect-verbose=false"];
@@ -36,8 +52,7 @@ const HEAP_ARRAYS: [&str; 4] =
 const PREPROCESSED: [&str; 3] = ["-nocpp", "-ffixed-line-length=none", "-fbackslash"];
 /// Makes `idate` and `itime` in `sdk/fortran/support/extensions.c` store integers of 8 bytes.
 const WIDE_INTEGERS: &str = "@faasm_fortran_wide_integers = weak constant i8 1\n";
-const MACROS: [&str; 5] =
-    ["-D__SIZEOF_POINTER__=4", "-D__wasm__=1", "-D__wasm32__=1", "-D__wasi__=1", "-D__unix__=1"];
+const MACROS: [&str; 3] = ["-D__wasm__=1", "-D__wasi__=1", "-D__unix__=1"];
 
 #[derive(Clone)]
 pub struct FortranStep<'a> {
@@ -96,8 +111,13 @@ impl<'a> FortranStep<'a> {
             Some("" | "1" | "g" | "s" | "z") => "-O1",
             _ => "-O2",
         };
+        let target: &[&str] = match self.context.abi() {
+            Abi::Ilp32 => &ILP32_TARGET,
+            Abi::Lp64 => &LP64_TARGET,
+        };
         Invocation::new(&self.toolchain.flang())
-            .args(["-fc1", "-triple", STAND_IN, level])
+            .args(["-fc1", level])
+            .args(target)
             .args_if(level == "-O2", &["-fversion-loops-for-stride"])
             .args_if(request.optimization.as_deref() == Some("fast"), &["-ffast-math"])
             .args_if(request.debug_info, &["-debug-info-kind=line-tables-only"])
@@ -200,11 +220,12 @@ impl<'a> FortranStep<'a> {
         }
         let text = read_file(&self.directory.join("flang.ll"))?;
         let mut text = String::from_utf8_lossy(&text);
+        let abi = self.context.abi();
         if self.context.request.openmp {
-            text = openmp::repair_ir(&text).into();
+            text = openmp::repair_ir(&text, abi).into();
         }
-        let mut text =
-            ir::translate(&text, &self.toolchain.signatures()?).map_err(|it| self.rejection(it))?;
+        let signatures = self.toolchain.signatures()?;
+        let mut text = ir::translate(&text, &signatures, abi).map_err(|it| self.rejection(it))?;
         if self.context.request.sanitizes_addresses {
             text = ir::sanitize_addresses(&text);
         }
@@ -312,7 +333,8 @@ impl<'a> FortranStep<'a> {
         if messages.code != 0 {
             return Ok(messages);
         }
-        let mut text = fir::edit(&String::from_utf8_lossy(&read_file(&path)?));
+        let text = fir::edit(&String::from_utf8_lossy(&read_file(&path)?));
+        let mut text = value_structures::edit(&text);
         if self.context.request.openmp {
             text = openmp::repair_hlfir(&text).map_err(|it| self.rejection(it))?;
         }

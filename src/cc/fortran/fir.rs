@@ -4,8 +4,11 @@
 //! too large to write for every source.
 
 /// The messages with which flang fails.
-const SYMPTOMS: [&str; 2] =
-    ["returning BIND(C) derived type for this target", "'llvm.call' op operand type mismatch"];
+const SYMPTOMS: [&str; 3] = [
+    "returning BIND(C) derived type for this target",
+    "passing VALUE BIND(C) derived type for this target",
+    "'llvm.call' op operand type mismatch",
+];
 
 pub fn can_work_around(messages: &[u8]) -> bool {
     SYMPTOMS.iter().any(|symptom| memchr::memmem::find(messages, symptom.as_bytes()).is_some())

@@ -14,6 +14,7 @@ use wasmparser::{SymbolFlags, SymbolInfo, ValType};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::super::SDK_VARIABLE;
+use super::super::abi::{self, Abi};
 use super::super::error::{CcError, CcResult};
 use super::super::inputs::{hash_files, sorted_entries};
 use super::super::objects::tables::ObjectTables;
@@ -22,8 +23,6 @@ use super::super::process::{read_file, write_file};
 use super::super::toolchain::Toolchain;
 use super::ir::RuntimeSignatures;
 
-/// The compiler's directory in the cache. `sdk/toolchains/fortran/build` has the same name.
-const COMPILER_DIRECTORY: &str = "fortran/flang-22-1";
 /// The libraries, each of which may use those before it, with what they read from `sdk/c`.
 const LIBRARIES: [(&str, &[&str]); 2] =
     [("support", &["blas"]), ("mpi", &["mpi", "include/mpi.h"])];
@@ -33,29 +32,38 @@ const BUILDING_VARIABLE: &str = "FAASM_FORTRAN_BUILDING";
 const SIGNATURES: &str = "signatures";
 
 pub struct FortranToolchain {
+    abi: Abi,
     compiler: PathBuf,
     libraries: Vec<PathBuf>,
 }
 
+/// The compiler's directory in the cache. `sdk/toolchains/fortran/build` has the same names.
+fn compiler_directory(abi: Abi) -> &'static str {
+    match abi {
+        Abi::Ilp32 => "fortran/flang-22-1",
+        Abi::Lp64 => "fortran/flang-22-1-lp64",
+    }
+}
+
 /// The compiler's directory, if it is installed.
-pub fn installed_compiler(cache: &Path) -> Option<PathBuf> {
-    Some(cache.join(COMPILER_DIRECTORY)).filter(|directory| directory.is_dir())
+pub fn installed_compiler(cache: &Path, abi: Abi) -> Option<PathBuf> {
+    Some(cache.join(compiler_directory(abi))).filter(|directory| directory.is_dir())
 }
 
 impl FortranToolchain {
     /// Returns the compiler alone, which suffices for queries.
-    pub fn without_libraries(cache: &Path) -> CcResult<Self> {
-        let compiler = installed_compiler(cache).ok_or(CcError::NoFortran)?;
-        Ok(Self { compiler, libraries: Vec::new() })
+    pub fn without_libraries(cache: &Path, abi: Abi) -> CcResult<Self> {
+        let compiler = installed_compiler(cache, abi).ok_or(CcError::NoFortran(abi))?;
+        Ok(Self { abi, compiler, libraries: Vec::new() })
     }
 
     /// Returns the toolchain, after building the libraries that are not cached.
-    pub fn get(sdk: &Path, cache: &Path) -> CcResult<Self> {
-        let mut toolchain = Self::without_libraries(cache)?;
+    pub fn get(sdk: &Path, cache: &Path, abi: Abi) -> CcResult<Self> {
+        let mut toolchain = Self::without_libraries(cache, abi)?;
         let building = std::env::var(BUILDING_VARIABLE).ok();
         let mut hasher = Xxh3::new();
-        hasher.update(COMPILER_DIRECTORY.as_bytes());
-        hasher.update(Toolchain::find(sdk, cache)?.description.as_bytes());
+        hasher.update(compiler_directory(abi).as_bytes());
+        hasher.update(Toolchain::find(sdk, cache, abi)?.description.as_bytes());
         for (name, inputs) in LIBRARIES {
             let sources = sdk.join("../fortran").join(name);
             if building.as_deref() == Some(name) || !sources.join("build").exists() {
@@ -122,13 +130,15 @@ impl FortranToolchain {
         command.env(SDK_VARIABLE, &sdk).env(BUILDING_VARIABLE, name).env_remove("FAASM_CC_THREADS");
         command.env("FAASM_FLANG_DIR", &self.compiler).env("PYTHONDONTWRITEBYTECODE", "1");
         command.env("FAASM_CACHE", faasm_embedded::cache::cache_dir()?);
+        command.env(abi::VARIABLE, self.abi.name());
         let output = command.output().map_err(|error| CcError::Spawn { program: script, error })?;
         if !output.status.success() {
             out::stderr(&output.stderr);
             return Err(CcError::FortranLibrary(name.to_owned()));
         }
         if self.libraries.is_empty() {
-            let runtime = Self { compiler: self.compiler.clone(), libraries: vec![result.clone()] };
+            let libraries = vec![result.clone()];
+            let runtime = Self { abi: self.abi, compiler: self.compiler.clone(), libraries };
             write_file(&result.join(SIGNATURES), list_signatures(&runtime.archives()?)?)?;
         }
         fs::rename(&result, directory).map_err(cache_error)?;

@@ -25,7 +25,7 @@ pub fn add_libraries(context: &BuildContext, inputs: &mut LinkerInputs) -> CcRes
     };
     let has_fortran = request.has_fortran()
         || request.names_fortran_library
-        || installed_compiler(&context.cache).is_some() && needs_libraries();
+        || installed_compiler(&context.cache, context.abi()).is_some() && needs_libraries();
     if has_fortran {
         let objects = inputs.resolve(request);
         if let Some(name) = objects.find(needs_flang_19) {
@@ -35,7 +35,9 @@ pub fn add_libraries(context: &BuildContext, inputs: &mut LinkerInputs) -> CcRes
     }
     // A shared library takes the runtime from the program that loads it.
     if has_fortran && request.stage == Stage::Program {
-        for archive in FortranToolchain::get(&context.sdk, &context.cache)?.archives()? {
+        for archive in
+            FortranToolchain::get(&context.sdk, &context.cache, context.abi())?.archives()?
+        {
             inputs.add_object(&archive)?;
         }
     }
@@ -109,6 +111,7 @@ fn signature(line: &str) -> Option<(&str, &str)> {
 
 /// Whether the first signature returns a value for which the second takes a leading pointer.
 fn returns_directly(direct: (&str, &str), indirect: (&str, &str)) -> bool {
-    let rest = indirect.0.strip_prefix("i32").map(|rest| rest.trim_start_matches(", "));
+    let rest = ["i32", "i64"].into_iter().find_map(|pointer| indirect.0.strip_prefix(pointer));
+    let rest = rest.map(|rest| rest.trim_start_matches(", "));
     direct.1 != "void" && indirect.1 == "void" && rest == Some(direct.0)
 }

@@ -10,6 +10,7 @@
 //! | `backslashes` | The repair of backslashes in formats and Hollerith constants |
 //! | `overflow` | Arrays whose size overflows in flang |
 //! | `fir` | Working around what flang cannot generate for the stand-in |
+//! | `value_structures` | Passing structures by value |
 //! | `matmul` | Calling the matrix product of BLAS |
 //! | `quad_constants` | Keeping constants of quadruple precision exact |
 //! | `ir` | The translation |
@@ -34,5 +35,6 @@ mod overflow;
 mod quad_constants;
 mod repairs;
 pub mod units;
+mod value_structures;
 
 pub use ir::Untranslatable;

@@ -7,8 +7,13 @@ use super::extensions::{PreprocessedSource, SourceLine, is_procedure_header};
 
 const SUPPORT_ROUNDING: &str = "ieee_support_rounding";
 /// The inquiries that flang answers for the stand-in, at least if their arguments are variables.
-const INQUIRIES: [&str; 4] =
-    ["ieee_support_flag", "ieee_support_halting", "ieee_support_standard", SUPPORT_ROUNDING];
+const INQUIRIES: [&str; 5] = [
+    "ieee_support_flag",
+    "ieee_support_halting",
+    "ieee_support_standard",
+    "ieee_support_underflow_control",
+    SUPPORT_ROUNDING,
+];
 
 /// Texts to insert into a line, with their offsets.
 type Insertions = Vec<(usize, String)>;

@@ -8,6 +8,8 @@ const STRING_TABLE_BLOCK: usize = 23;
 const SYMBOL_TABLE_BLOCK: usize = 25;
 /// The word of the table's header that has the offset of the symbols. Their number follows it.
 const SYMBOLS_WORD: usize = 7;
+/// The word that has the offset of the target triple. Its length follows it.
+const TRIPLE_WORD: usize = 11;
 /// A symbol has two names, each as an offset and a length, a COMDAT group, and flags.
 const SYMBOL_BYTES: usize = 24;
 const UNDEFINED: usize = 1 << 3;
@@ -45,6 +47,14 @@ pub fn global_symbols(file: &[u8]) -> Option<Vec<BitcodeSymbol>> {
         }
     }
     Some(symbols)
+}
+
+/// Returns `None` if the file has no valid symbol table.
+pub fn target_triple(file: &[u8]) -> Option<Vec<u8>> {
+    let table = blob(file, SYMBOL_TABLE_BLOCK)?;
+    let strings = blob(file, STRING_TABLE_BLOCK)?;
+    let rest = strings.get(word(&table, TRIPLE_WORD)?..)?;
+    Some(rest.get(..word(&table, TRIPLE_WORD + 1)?)?.to_vec())
 }
 
 fn word(bytes: &[u8], index: usize) -> Option<usize> {

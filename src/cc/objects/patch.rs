@@ -1,7 +1,7 @@
 //! Adapts an object file to the kind of module that it is linked into. No patch changes the
 //! object's size, so the members of an archive can be patched in place.
 //!
-//! Code reaches a thread-local variable as `__tls_base + i32.const OFFSET`. Without a shared memory,
+//! Code reaches a thread-local variable as `__tls_base + const OFFSET`. Without a shared memory,
 //! wasm-ld computes that wrongly for variables that are defined as ordinary ones, as in a libc
 //! without threads, and it does not relocate `__tls_base` in a shared library. So all thread-local
 //! variables become ordinary ones. `__tls_base` is then 0, and the offset becomes the address.
@@ -16,6 +16,11 @@ use super::tables::ObjectTables;
 
 const GLOBAL_GET: u8 = 0x23;
 const I32_CONST: u8 = 0x41;
+const I64_CONST: u8 = 0x42;
+const NOP: u8 = 0x01;
+/// The lengths to which relocated numbers of 32 and 64 bits are padded.
+const PADDED_I32_BYTES: usize = 5;
+const PADDED_I64_BYTES: usize = 10;
 /// The bit of a LEB128 byte that says that another byte follows.
 const LEB_CONTINUES: u8 = 0x80;
 
@@ -110,20 +115,28 @@ impl<'a> ObjectPatcher<'a> {
     ) -> Result<(), PatchError> {
         for entry in relocations.entries().into_iter_with_offsets() {
             let (offset, relocation) = entry?;
-            if relocation.ty != RelocationType::MemoryAddrTlsSleb {
-                continue;
-            }
+            let (constant, length, absolute) = match relocation.ty {
+                RelocationType::MemoryAddrTlsSleb => {
+                    (I32_CONST, PADDED_I32_BYTES, RelocationType::MemoryAddrSleb)
+                }
+                RelocationType::MemoryAddrTlsSleb64 => {
+                    (I64_CONST, PADDED_I64_BYTES, RelocationType::MemoryAddrSleb64)
+                }
+                _ => continue,
+            };
             match self.thread_locals {
                 ThreadLocals::Keep => {}
-                ThreadLocals::Absolute => {
-                    self.update(offset, |_| RelocationType::MemoryAddrSleb as u8);
-                }
+                ThreadLocals::Absolute => self.update(offset, |_| absolute as u8),
                 ThreadLocals::GlobalOffsetTable => {
                     let opcode = (code_offset + relocation.offset as usize).saturating_sub(1);
-                    if relocation.addend != 0 || self.object.get(opcode) != Some(&I32_CONST) {
+                    if relocation.addend != 0 || self.object.get(opcode) != Some(&constant) {
                         return Err(PatchError::NotPositionIndependent);
                     }
                     self.update(opcode, |_| GLOBAL_GET);
+                    // The index of a global is shorter than a 64-bit constant.
+                    let unused = opcode + 1 + PADDED_I32_BYTES..opcode + 1 + length;
+                    let unused = unused.filter(|offset| *offset < self.object.len());
+                    self.patches.extend(unused.map(|offset| (offset, NOP)));
                     self.update(offset, |_| RelocationType::GlobalIndexLeb as u8);
                     // An entry has a type, an offset, an index and an addend. The new type has no
                     // addend, so that zero byte becomes padding of the index.

@@ -2,9 +2,12 @@
 //! any input needs it, whether that input comes earlier or later. Like GNU ld, it also takes a
 //! member that initializes a common symbol.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use super::symbols::{CRITICAL_LOCK_PREFIX, ObjectSymbols, SymbolBinding};
+
+/// The size of `kmp_critical_name`.
+const CRITICAL_LOCK_BYTES: u32 = 32;
 
 /// An object or an archive member, in the order of the command line.
 #[derive(Clone, Copy)]
@@ -150,6 +153,14 @@ impl<'a> SymbolResolution<'a> {
             layouts.iter().any(|layout| layout.0 != size).then_some((name, size, alignment))
         };
         symbols.into_iter().filter_map(largest).collect()
+    }
+
+    /// The locks of OpenMP's critical sections, in the same form. For wasm64, LLVM makes them common
+    /// symbols, which its object writer leaves undefined.
+    pub fn undefined_critical_locks(&self) -> Vec<(&'a str, u32, u32)> {
+        let locks = self.undefined().filter(|name| name.starts_with(CRITICAL_LOCK_PREFIX));
+        let locks: BTreeSet<_> = locks.collect();
+        locks.into_iter().map(|name| (name, CRITICAL_LOCK_BYTES, 8)).collect()
     }
 }
 

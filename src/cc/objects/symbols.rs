@@ -4,6 +4,7 @@ use wasmparser::{BinaryReader, KnownCustom, Parser, SymbolFlags, SymbolInfo, Typ
 
 use super::bitcode;
 use super::tables::ObjectTables;
+use crate::abi::Abi;
 
 /// A custom section with the names of an object's common symbols, one per line.
 pub const COMMON_SECTION: &str = "faasm.common";
@@ -19,6 +20,8 @@ pub const CRITICAL_LOCK_PREFIX: &str = ".gomp_critical_user_";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ObjectSymbols {
+    /// `None` for a file that does not reveal it.
+    pub abi: Option<Abi>,
     pub definitions: Vec<SymbolDefinition>,
     /// Undefined symbols, except for weak ones.
     pub references: Vec<String>,
@@ -99,6 +102,10 @@ impl ObjectSymbols {
         let (mut object, mut has_atomics) = (Self::default(), false);
         let tables = ObjectTables::parse(bytes)?;
         object.read_symbols(&tables);
+        object.abi = tables.other_imports.iter().find_map(|import| match import.ty {
+            TypeRef::Memory(memory) => Some(if memory.memory64 { Abi::Lp64 } else { Abi::Ilp32 }),
+            _ => None,
+        });
         for section in &tables.custom_sections {
             match (section.as_known(), section.name()) {
                 (_, PTHREAD_SECTION) => object.was_compiled_with_pthread = true,
@@ -144,7 +151,9 @@ impl ObjectSymbols {
     /// The linker rebuilds a missing symbol table, and reports a damaged file.
     fn read_bitcode(bytes: &[u8]) -> Self {
         let has_exceptions = memchr::memmem::find(bytes, b"__gxx_wasm_personality_v0").is_some();
-        let mut object = Self { is_bitcode: true, has_exceptions, ..Self::default() };
+        let abi = bitcode::target_triple(bytes)
+            .map(|triple| if triple.starts_with(b"wasm64") { Abi::Lp64 } else { Abi::Ilp32 });
+        let mut object = Self { abi, is_bitcode: true, has_exceptions, ..Self::default() };
         for symbol in bitcode::global_symbols(bytes).into_iter().flatten() {
             let mut flags = SymbolFlags::empty();
             flags.set(SymbolFlags::UNDEFINED, !symbol.is_defined);

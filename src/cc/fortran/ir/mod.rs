@@ -1,4 +1,4 @@
-//! Translates the LLVM IR that flang generates for its stand-in target into IR for wasm32.
+//! Translates the LLVM IR that flang generates for its stand-in target into IR for WebAssembly.
 //! `docs/internals/fortran.md` explains how the two targets differ.
 //!
 //! | file | responsibility |
@@ -6,7 +6,7 @@
 //! | `syntax` | Tokens, and the structure of modules and calls |
 //! | `allowlist` | Rejecting all that the translation does not know |
 //! | `sizes` | Variables that exceed the address space |
-//! | `complex` | Functions that return `complex(4)` |
+//! | `complex` | Passing and returning `complex(4)` |
 //! | `implicit` | Calls that differ in their number of arguments |
 //! | `closures` | Internal procedures as arguments |
 //! | `runtime` | Calls to the runtime library |
@@ -29,6 +29,8 @@ pub use runtime::RuntimeSignatures;
 pub use sanitizer::sanitize_addresses;
 use syntax::Module;
 
+use crate::abi::Abi;
+
 /// A construct that has no translation.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{place}: {construct} is not supported on WebAssembly")]
@@ -45,13 +47,20 @@ impl Untranslatable {
     }
 }
 
-pub fn translate(text: &str, runtime: &RuntimeSignatures) -> Result<String, Untranslatable> {
+pub fn translate(
+    text: &str,
+    runtime: &RuntimeSignatures,
+    abi: Abi,
+) -> Result<String, Untranslatable> {
     let mut module = Module::parse(text);
     allowlist::check(&module)?;
-    sizes::check(&mut module)?;
-    implicit::extend_calls(&mut module);
+    sizes::check(&mut module, abi)?;
+    if abi == Abi::Lp64 {
+        complex::unpack_arguments(&mut module);
+    }
     complex::unpack_results(&mut module)?;
-    runtime::adapt_calls(&mut module, runtime)?;
+    implicit::extend_calls(&mut module);
+    runtime::adapt_calls(&mut module, runtime, abi)?;
     closures::replace_trampolines(&mut module)?;
     target::retarget(&mut module);
     Ok(module.to_string())

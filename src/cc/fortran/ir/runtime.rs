@@ -6,6 +6,7 @@ use std::collections::{HashMap, HashSet};
 
 use super::Untranslatable;
 use super::syntax::{Call, Module, tokens};
+use crate::abi::Abi;
 
 const RUNTIME_PREFIX: &str = "@_Fortran";
 
@@ -26,7 +27,11 @@ impl RuntimeSignatures {
     }
 }
 
-pub fn adapt_calls(module: &mut Module, runtime: &RuntimeSignatures) -> Result<(), Untranslatable> {
+pub fn adapt_calls(
+    module: &mut Module,
+    runtime: &RuntimeSignatures,
+    abi: Abi,
+) -> Result<(), Untranslatable> {
     // Flang names its specializations of runtime functions after them.
     let defined: HashSet<_> = module.functions.iter().map(|it| it.name.clone()).collect();
     for function in &mut module.functions {
@@ -36,14 +41,16 @@ pub fn adapt_calls(module: &mut Module, runtime: &RuntimeSignatures) -> Result<(
                 && call.callee.starts_with(RUNTIME_PREFIX)
                 && !defined.contains(call.callee)
             {
-                *line = adapt(&call, runtime, Some(number))
+                *line = adapt(&call, runtime, abi, Some(number))
                     .ok_or_else(|| Untranslatable::new(&function.name, describe(call.callee)))?;
             }
         }
     }
     // A declaration that cannot be adapted is unused, or one of its calls would have failed.
     for line in module.declarations_mut() {
-        if let Some(adapted) = Call::parse(&tokens(line)).and_then(|it| adapt(&it, runtime, None)) {
+        if let Some(adapted) =
+            Call::parse(&tokens(line)).and_then(|it| adapt(&it, runtime, abi, None))
+        {
             *line = adapted;
         }
     }
@@ -59,9 +66,10 @@ fn describe(callee: &str) -> String {
 }
 
 /// The WebAssembly types of a scalar parameter.
-fn lowered(scalar: &str) -> Option<&'static str> {
+fn lowered(scalar: &str, abi: Abi) -> Option<&'static str> {
     match scalar {
-        "ptr" | "i1" | "i8" | "i16" | "i32" => Some("i"),
+        "ptr" => lowered(abi.size_type(), abi),
+        "i1" | "i8" | "i16" | "i32" => Some("i"),
         "i64" => Some("I"),
         "float" => Some("f"),
         "double" => Some("F"),
@@ -71,14 +79,22 @@ fn lowered(scalar: &str) -> Option<&'static str> {
 }
 
 /// Adapts the call in the line with this number, or a declaration if there is no number.
-fn adapt(call: &Call<'_, '_>, runtime: &RuntimeSignatures, line: Option<usize>) -> Option<String> {
+fn adapt(
+    call: &Call<'_, '_>,
+    runtime: &RuntimeSignatures,
+    abi: Abi,
+    line: Option<usize>,
+) -> Option<String> {
+    let lowered = |scalar| lowered(scalar, abi);
     let (parameters, result) = runtime.0.get(call.callee)?;
     let mut parameters = parameters.as_str();
     let (mut prefix, mut before, mut after) = (call.prefix.join(" "), Vec::new(), None);
     match (&call.prefix[call.result_type()], result.as_str()) {
         (["void"], "") => {}
         // These are returned through a pointer, which is the first parameter.
-        (["{", ..] | ["i128" | "fp128"], "") => parameters = parameters.strip_prefix('i')?,
+        (["{", ..] | ["i128" | "fp128"], "") => {
+            parameters = parameters.strip_prefix(lowered("ptr")?)?
+        }
         ([declared @ ("i64" | "i32")], "i" | "I") if lowered(declared) != Some(result.as_str()) => {
             let (actual, conversion) =
                 if result == "i" { ("i32", "sext") } else { ("i64", "trunc") };

@@ -1,10 +1,11 @@
-//! Flang computes sizes with 64 bits and without checks, and LLVM would truncate them to 32. Here a
+//! Flang computes sizes with 64 bits and without checks, and an address has only 32. Here a
 //! variable that is too large becomes a compile error if it is static, and a runtime error otherwise.
 
 use std::collections::{HashMap, HashSet};
 
 use super::Untranslatable;
 use super::syntax::{Function, Module, group_items, items, tokens};
+use crate::abi::Abi;
 
 const ADDRESS_SPACE_BYTES: u64 = 1 << 32;
 /// The node detects a stack overflow only if the stack pointer does not wrap around into the stack.
@@ -21,11 +22,14 @@ struct TypeLayout {
     alignment: u64,
 }
 
-/// The fields of the named structures.
-struct Structures<'a>(HashMap<&'a str, Vec<&'a str>>);
+struct Structures<'a> {
+    /// The fields of the named structures.
+    fields: HashMap<&'a str, Vec<&'a str>>,
+    abi: Abi,
+}
 
-pub fn check(module: &mut Module) -> Result<(), Untranslatable> {
-    let structures = Structures::new(&module.globals);
+pub fn check(module: &mut Module, abi: Abi) -> Result<(), Untranslatable> {
+    let structures = Structures::new(&module.globals, abi);
     check_static_variables(&module.globals, &structures)?;
     for function in &mut module.functions {
         saturate_products(function);
@@ -36,12 +40,13 @@ pub fn check(module: &mut Module) -> Result<(), Untranslatable> {
 }
 
 impl<'a> Structures<'a> {
-    fn new(globals: &'a [String]) -> Self {
+    fn new(globals: &'a [String], abi: Abi) -> Self {
         let definition = |line: &'a String| match &tokens(line)[..] {
             [name, "=", "type", body @ ..] => Some((*name, body.to_vec())),
             _ => None,
         };
-        Self(globals.iter().filter(|line| line.starts_with('%')).filter_map(definition).collect())
+        let types = globals.iter().filter(|line| line.starts_with('%'));
+        Self { fields: types.filter_map(definition).collect(), abi }
     }
 
     /// The layout of the type with which the tokens begin, unless it is opaque.
@@ -54,8 +59,9 @@ impl<'a> Structures<'a> {
             }
             ["<", fields @ ..] => return self.structure_layout(fields, true),
             ["{", ..] => return self.structure_layout(tokens, false),
-            [name, ..] if name.starts_with('%') => return self.layout(self.0.get(name)?),
-            ["ptr" | "float", ..] => 4,
+            [name, ..] if name.starts_with('%') => return self.layout(self.fields.get(name)?),
+            ["ptr", ..] => self.abi.pointer_bytes(),
+            ["float", ..] => 4,
             ["double", ..] => 8,
             ["fp128", ..] => 16,
             _ => tokens.first()?.strip_prefix('i')?.parse::<u64>().ok()?.div_ceil(8),

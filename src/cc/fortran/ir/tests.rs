@@ -3,7 +3,7 @@ use super::*;
 
 fn translated(text: &str) -> Result<String, String> {
     let runtime = RuntimeSignatures::parse("_FortranAIndex1:iiI:i\n_FortranASqrtF128:iII:\n");
-    translate(text, &runtime).map_err(|error| error.to_string())
+    translate(text, &runtime, Abi::Ilp32).map_err(|error| error.to_string())
 }
 
 #[track_caller]
@@ -95,4 +95,25 @@ fn only_a_converted_result_becomes_complex() {
         %4 = call i64 @integer()\nstore i64 %4, ptr %b\n%5 = load { float, float }, ptr %b\n\
         ret void\n}\n";
     assert_has_lines(module, &["declare { float, float } @complex()", "declare i64 @integer()"]);
+}
+
+#[test]
+fn with_lp64_only_a_converted_argument_is_passed_by_address() {
+    let module = "declare void @g(i64, i64)\ndefine void @f(i64 %0, i64 %1) {\n\
+        store i64 %1, ptr %a\n%2 = load { float, float }, ptr %a\n\
+        store { float, float } %2, ptr %b\n%3 = load i64, ptr %b\n\
+        call void @g(i64 %0, i64 %3)\nret void\n}\n";
+    let output = translate(module, &RuntimeSignatures::default(), Abi::Lp64).ok().unwrap();
+    let by_address = "ptr byval({ float, float }) align 4";
+    for line in [
+        format!("declare void @g(i64, {by_address})"),
+        format!("define void @f(i64 %0, {by_address} %1)"),
+        "%complex.0 = load i64, ptr %1, align 4".to_owned(),
+        format!("call void @g(i64 %0, {by_address} %b)"),
+    ] {
+        assert!(
+            output.lines().any(|it| tokens(it).starts_with(&tokens(&line))),
+            "no `{line}` in:\n{output}"
+        );
+    }
 }

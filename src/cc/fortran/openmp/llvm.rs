@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::super::ir::syntax::{Call, Function, Module, derived_symbol, tokens};
+use crate::abi::Abi;
 
 const THREADPRIVATE: &str = "@__kmpc_threadprivate_cached";
 /// The functions that get 64-bit constants for `size_t`, and the indices of those arguments.
@@ -15,12 +16,13 @@ const SIZES: [(&str, &[usize]); 4] = [
 /// The index of the task's function among the arguments that allocate a task.
 const TASK_ENTRY: usize = 5;
 
-pub fn repair_ir(text: &str) -> String {
+pub fn repair_ir(text: &str, abi: Abi) -> String {
+    let size_type = abi.size_type();
     let mut module = Module::parse(text);
     let (mut variables, mut entries) = (BTreeSet::new(), BTreeSet::new());
     for line in module.lines_mut() {
         if line.contains(" @__")
-            && let Some(adapted) = adapt_call(line, &mut variables, &mut entries)
+            && let Some(adapted) = adapt_call(line, size_type, &mut variables, &mut entries)
         {
             *line = adapted;
         }
@@ -46,8 +48,8 @@ pub fn repair_ir(text: &str) -> String {
         if entries.contains(&function.name) {
             module.globals.push(task_entry(function));
         }
-        correct_atomic_sizes(function);
-        unshare_temporaries(function);
+        correct_atomic_sizes(function, size_type);
+        unshare_temporaries(function, size_type);
         hoist_stack_slots(function);
     }
     module.to_string()
@@ -56,6 +58,7 @@ pub fn repair_ir(text: &str) -> String {
 /// Adapts a call or a declaration, and collects the `threadprivate` variables and tasks' functions.
 fn adapt_call(
     line: &str,
+    size_type: &str,
     variables: &mut BTreeSet<String>,
     entries: &mut BTreeSet<String>,
 ) -> Option<String> {
@@ -64,15 +67,16 @@ fn adapt_call(
     let mut arguments: Vec<_> = call.arguments.iter().map(|it| it.join(" ")).collect();
     if call.callee == THREADPRIVATE {
         call.callee = "@_FortranFaasmThreadprivate";
-        arguments = vec!["ptr, i32, ptr, ptr".into()];
+        arguments = vec![format!("ptr, {size_type}, ptr, ptr")];
         if let [_, _, [_, variable], [_, size], _] = call.arguments[..] {
             let [initial, copy] = ["initial", "copy"].map(|it| derived_symbol(variable, it));
-            arguments = vec![format!("ptr {variable}, i32 {size}, ptr {initial}, ptr {copy}")];
+            arguments =
+                vec![format!("ptr {variable}, {size_type} {size}, ptr {initial}, ptr {copy}")];
             variables.insert((*variable).to_owned());
         }
     } else {
         for &index in SIZES.iter().find(|it| it.0 == call.callee)?.1 {
-            arguments[index] = arguments.get(index)?.replacen("i64", "i32", 1);
+            arguments[index] = arguments.get(index)?.replacen("i64", size_type, 1);
         }
         if let Some(["ptr", entry]) = call.arguments.get(TASK_ENTRY) {
             arguments[TASK_ENTRY] = format!("ptr {}", derived_symbol(entry, "entry"));
@@ -94,7 +98,7 @@ fn task_entry(Function { name, header, .. }: &Function) -> String {
 
 /// To update a complex number atomically, flang passes the size of a pointer. After each such call,
 /// it loads the number from the buffer.
-fn correct_atomic_sizes(function: &mut Function) {
+fn correct_atomic_sizes(function: &mut Function, size_type: &str) {
     for at in 1..function.body.len() {
         if function.body[at - 1].contains(" @__atomic_")
             && let Some((start, arguments)) = function.body[at - 1].split_once('(')
@@ -103,17 +107,19 @@ fn correct_atomic_sizes(function: &mut Function) {
             && let Some((number, buffer)) = load.split_once(", ptr %")
             && buffer.contains("atomic.temp")
         {
-            let size = format!("ptrtoint (ptr getelementptr ({number}, ptr null, i32 1) to i32)");
-            function.body[at - 1] = format!("{start}(i32 {size},{rest}");
+            let end = format!("getelementptr ({number}, ptr null, i32 1)");
+            let size = format!("{size_type} ptrtoint (ptr {end} to {size_type})");
+            function.body[at - 1] = format!("{start}({size},{rest}");
         }
     }
 }
 
 /// Flang puts the list for `depend`, and the buffer for an atomic write of a complex number, outside
 /// the enclosing regions, where threads share them.
-fn unshare_temporaries(function: &mut Function) {
+fn unshare_temporaries(function: &mut Function, size_type: &str) {
+    let store = format!("@__atomic_store({size_type} ");
     let temporary = |line: &String| {
-        if let Some((_, arguments)) = line.split_once("@__atomic_store(i32 ") {
+        if let Some((_, arguments)) = line.split_once(&store) {
             let mut arguments = arguments.split(", ");
             let (size, buffer) = (arguments.next()?, arguments.nth(1)?.strip_prefix("ptr ")?);
             return Some((format!("  {buffer} = "), format!("[{size} x i8]")));
