@@ -76,6 +76,11 @@ pub enum DeployError {
     UnknownPart(Name, BlobHash),
     #[error(transparent)]
     Compile(ModuleError),
+    #[error(
+        "MPI programs with a 64-bit long require a newer cluster version; run `faasm upgrade \
+         finalize`, or build with FAASM_ABI=ilp32"
+    )]
+    Lp64MpiUnsupported,
     #[error("the module did not compile within {0} s")]
     CompileTimeout(u64),
     #[error("{detail}")]
@@ -118,7 +123,7 @@ impl DeployError {
             Self::Module(_) | Self::Package(_) | Self::Layer { .. } => Errno::Inval,
             Self::Settings(_) | Self::UnknownNode { .. } | Self::NoMessageHandler => Errno::Inval,
             Self::ActorModeChange { .. } | Self::HasActors(_) => Errno::Exist,
-            Self::Compile(ModuleError::Invalid(_)) => Errno::Inval,
+            Self::Compile(ModuleError::Invalid(_)) | Self::Lp64MpiUnsupported => Errno::Inval,
             Self::Compile(ModuleError::Unavailable(_)) | Self::NodeRemoved(_) => Errno::Unavailable,
             Self::DomainDenied { .. } | Self::NetworkDenied { .. } => Errno::Perm,
             Self::UnknownPart(..) => Errno::Stale,

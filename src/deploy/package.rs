@@ -7,10 +7,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use faasm_handles::{ComponentError, NodeHandles};
 use faasm_instance::layers::LayerTree;
+use faasm_rewrite::lowering;
 use faasm_types::id::{BlobHash, FunctionKey, Name};
 use faasm_wire::function::module::{InvalidModule, MAX_MODULE, check_format, check_program};
 use faasm_wire::function::package::{Package, PackageDefaults, PackageLayer, PackagePart};
 use faasm_wire::function::{FunctionEntry, FunctionSettings, StoredBlob, StoredLayer};
+use faasm_wire::protocol::PROTOCOL_0_5;
 use futures_util::future::try_join_all;
 
 use crate::error::DeployError;
@@ -128,6 +130,11 @@ impl CheckedPackage {
     pub async fn store(&self, handles: &NodeHandles) -> Result<(), DeployError> {
         let hash = self.module.hash;
         if let Some(wasm) = &self.new_module {
+            // A node of release 0.4 lacks some of the imports and datatypes that such ranks use.
+            let is_supported = handles.consensus.cluster_version().allows(PROTOCOL_0_5);
+            if !is_supported && lowering::is_lowered_mpi_program(wasm) {
+                return Err(DeployError::Lp64MpiUnsupported);
+            }
             let compiling = handles.functions.compile(hash, wasm.clone());
             let compiled = tokio::time::timeout(COMPILE_TIMEOUT, compiling).await;
             compiled
