@@ -21,10 +21,12 @@ discard_if_changed() {
 # What is compiled with the C toolchain depends only on its headers. What is linked also depends on its libraries. The
 # Python recipe tracks its other inputs itself.
 discard_outdated_runtimes() {
-    local headers
+    local headers lp64_headers
     headers=$(hash_files "$("$c_recipe" --directory)" sysroot/include)
     discard_if_changed c-headers "$headers" "$faasm_cache"/{sdk,python/steps}
-    discard_if_changed fortran "$(recipe_key fortran) $headers" "$faasm_cache/fortran"
+    lp64_headers=$(hash_files "$("$c_recipe" --abi lp64 --directory)" sysroot/include)
+    discard_if_changed lp64-headers "$lp64_headers" "$faasm_cache/sdk"
+    discard_if_changed fortran "$(recipe_key fortran) $headers $lp64_headers" "$faasm_cache/fortran"
     discard_if_changed python-link "$(recipe_key c) $(hash_files "$repo" src/cc)" "$faasm_cache"/python/steps/*link
     discard_if_changed compiled "$(hash_files "$repo" src/rewrite src/instance/{artifact,engine}.rs)
 $(grep -A 3 -E '^name = "(wasm|cranelift|regalloc)' "$repo/Cargo.lock" | grep '^checksum' | sha256sum)" "$faasm_cache/compiled"

@@ -34,6 +34,8 @@ pub enum Language {
 The options are those of gcc, gfortran and clang; those for native processors and linkers are
 ignored. The defaults are -O2 and SIMD (-mno-simd128 disables it), and -g keeps debug information.
 
+  -mlp64              give long, size_t and pointers 64 bits, as on Linux; FAASM_ABI=lp64 does the same
+  -milp32             give them 32 bits; this is the default
   -###                print the commands instead of running them
   --print-toolchain   print which compiler and libc are used; WASI_SDK_PATH selects a wasi-sdk
   -show, --showme     print the underlying compiler command (MPI compilers only)
@@ -41,13 +43,14 @@ ignored. The defaults are -O2 and SIMD (-mno-simd128 disables it), and -g keeps 
 A program that starts threads gets them. FAASM_CC_THREADS=yes or no overrides this.
 
 Examples:
+  export FAASM_ABI=lp64
   faasm cc hello.c -o hello.wasm
   faasm c++ -std=c++17 a.cpp b.cpp -o job.wasm
   faasm fc -O3 orbit.f90 -o orbit.wasm
   faasm mpicc jacobi.c -lm -o jacobi.wasm
   faasm mpic++ -c solver.cpp
   faasm mpifort -O3 -J modules grid.f90 main.f90 -o model.wasm
-  make CC='faasm cc' CXX='faasm c++'")]
+  make CC='faasm cc -mlp64' CXX='faasm c++ -mlp64'")]
 pub struct CompilerArgs {
     /// Files and options for clang.
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
@@ -85,6 +88,10 @@ pub struct SetupArgs {
     /// debian uses only system packages, and lacks threads; auto tries them in this order.
     #[arg(long, default_value = "auto", value_parser = ["auto", "clang-22", "debian"])]
     toolchain: String,
+    /// Build the libraries of C, C++ and Fortran only for this ABI, which takes half the time
+    /// [default: both].
+    #[arg(long, value_parser = ["lp64", "ilp32"], ignore_case = true)]
+    abi: Option<String>,
 }
 
 /// Arguments of `faasm sdk`.
@@ -93,6 +100,7 @@ pub struct SetupArgs {
 Examples:
   faasm sdk
   less \"$(faasm sdk)/include/faasm.h\"
+  export FAASM_ABI=lp64
   . \"$(faasm sdk)/activate\" && ./configure && make
   cmake -B build -DCMAKE_TOOLCHAIN_FILE=\"$(faasm sdk)/faasm.cmake\"")]
 pub struct SdkArgs {}
@@ -133,6 +141,7 @@ pub fn setup(args: &SetupArgs) -> CliResult<u8> {
     let others: Vec<&str> = others.collect();
     let mut toolchains = script("sdk/toolchains/setup")?;
     toolchains.args(["--toolchain", &args.toolchain]).args(args.check.then_some("--check"));
+    toolchains.args(args.abi.iter().flat_map(|abi| ["--abi".into(), abi.to_lowercase()]));
     toolchains.args(others.iter().flat_map(|language| ["--lang", *language]));
     if !args.lang.contains(&Language::Python) && args.with.is_empty() {
         return Err(replace_process(&mut toolchains));

@@ -125,6 +125,7 @@ fn build_with_shell(project: &Project, line: &str) -> CliResult<Bytes> {
 /// Runs a build tool and returns its stdout. The tool does not get stdin, which is reserved for the
 /// function.
 fn run_tool(project: &Project, command: &mut Command) -> CliResult<Vec<u8>> {
+    command.envs(project.abi.map(|abi| (faasm_cc::ABI_VARIABLE, abi.name())));
     let output = command.current_dir(&project.root).stdin(Stdio::null()).output();
     let Output { status, stdout, stderr } =
         output.map_err(|error| tools::spawn_error(command, &error))?;

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use faasm_cc::Abi;
 use faasm_config::text;
 use faasm_types::id::{FunctionKey, Name};
 use serde::Deserialize;
@@ -33,6 +34,7 @@ struct Manifest<Build> {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct BuildTable {
+    abi: Option<String>,
     sources: Vec<PathBuf>,
     flags: Vec<String>,
     command: Option<String>,
@@ -60,6 +62,8 @@ pub struct Project {
     pub recipe: BuildRecipe,
     /// Additional options for the compiler or for cargo.
     pub flags: Vec<String>,
+    /// The ABI of C, C++ and Fortran. Without it, the environment selects one.
+    pub abi: Option<Abi>,
     /// The path of the built module.
     pub module: PathBuf,
     /// The number of ranks, if this is an MPI program.
@@ -109,6 +113,7 @@ impl Project {
             ranks: default_ranks(root, &recipe),
             recipe,
             flags: Vec::new(),
+            abi: None,
             module,
             upload: None,
         })
@@ -129,9 +134,9 @@ impl Project {
         let name: FunctionName =
             name.unwrap_or_else(|| function_name(root)).parse().map_err(invalid)?;
         let table = build.unwrap_or_default();
-        let (recipe, flags, module) = if python::is_project(root, &table)? {
+        let (recipe, flags, abi, module) = if python::is_project(root, &table)? {
             let module = table.get("module").and_then(toml::Value::as_str).map(PathBuf::from);
-            (BuildRecipe::Python(PythonRecipe::Directory(table)), Vec::new(), module)
+            (BuildRecipe::Python(PythonRecipe::Directory(table)), Vec::new(), None, module)
         } else {
             // Parsed from the text again, so that an error shows its line.
             let manifest: Manifest<BuildTable> = toml::from_str(&text).map_err(unparsable)?;
@@ -147,7 +152,9 @@ impl Project {
                 }
                 None => BuildRecipe::Clang(sources::find_sources(root, &build.sources)?),
             };
-            (recipe, build.flags, build.module)
+            let abi =
+                build.abi.map(|name| parse_abi(&name, &recipe)).transpose().map_err(invalid)?;
+            (recipe, build.flags, abi, build.module)
         };
         Ok(Self {
             root: root.to_owned(),
@@ -156,6 +163,7 @@ impl Project {
             ranks: ranks.or_else(|| default_ranks(root, &recipe)),
             recipe,
             flags,
+            abi,
             upload: UploadFlags::from_table(&upload, root)
                 .map(Some)
                 .map_err(|reason| invalid(format!("[upload]: {reason}")))?,
@@ -178,6 +186,14 @@ impl Project {
         }
         Ok(request)
     }
+}
+
+fn parse_abi(name: &str, recipe: &BuildRecipe) -> Result<Abi, String> {
+    if matches!(recipe, BuildRecipe::Cargo) {
+        return Err("[build]: `abi` applies only to C, C++ and Fortran".into());
+    }
+    Abi::from_name(name)
+        .ok_or_else(|| format!("[build]: `abi` must be \"lp64\" or \"ilp32\", not {name:?}"))
 }
 
 fn default_ranks(root: &Path, recipe: &BuildRecipe) -> Option<u32> {

@@ -173,6 +173,7 @@ class BuildEnvironment:
         return inherited | {
             "PATH": f"{self._target}:{self._tools}/bin:{os.environ.get('PATH', os.defpath)}:{cargo}",
             "VIRTUAL_ENV": str(self._tools),
+            "FAASM_ABI": "ilp32",
             "PYTHONUTF8": "1",
             # The progress is read from the log.
             "PYTHONUNBUFFERED": "1",

@@ -26,8 +26,9 @@ def find_archiver() -> str:
 
 
 def _run_compiler(arguments: list[str | Path], **options: Any) -> subprocess.CompletedProcess[bytes]:
+    command = [os.environ["FAASM"], "cc", "-milp32", *arguments]
     try:
-        return subprocess.run([os.environ["FAASM"], "cc", *arguments], timeout=TIMEOUT_SECONDS, check=False, **options)
+        return subprocess.run(command, timeout=TIMEOUT_SECONDS, check=False, **options)
     except subprocess.TimeoutExpired:
         raise BuildError(f"the compiler did not finish within {TIMEOUT_SECONDS} s") from None
 
