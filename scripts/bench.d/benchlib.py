@@ -17,6 +17,9 @@ CARGO_BENCH = ["cargo", "bench", "--quiet", "--profile", "dist"]
 HERE = os.path.dirname(os.path.abspath(__file__))
 POST = 'wrk.method = "POST"\nwrk.body = ""\n'
 
+# The figures are those of the default ABI, unless the environment selects the other.
+os.environ.setdefault("FAASM_ABI", "ilp32")
+
 # The nodes are detached, so a terminated benchmark must still leave its `with` blocks.
 signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
 

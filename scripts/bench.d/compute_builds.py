@@ -25,8 +25,12 @@ BUILD_TIMEOUT = 1800
 
 class Target(enum.Enum):
     FAASM = "faasm"
+    LP64 = "faasm-lp64"
     GCC = "gcc"
     NATIVE = "gcc-march-native"
+
+
+ABI_OPTIONS = {Target.FAASM: "-milp32", Target.LP64: "-mlp64"}
 
 
 class Unavailable(Exception):
@@ -168,13 +172,18 @@ def prepare(benchmark: Benchmark) -> None:
             raise Unavailable(f"the Rust target is not installed: run `rustup target add {RUST_TARGET}`")
 
 
+def targets(benchmark: Benchmark) -> list[Target]:
+    """Rust has only one ABI."""
+    return [target for target in Target if not (benchmark.is_rust and target is Target.LP64)]
+
+
 def compile_command(benchmark: Benchmark, target: Target) -> list[str]:
     if benchmark.is_rust:
         options = {Target.FAASM: ["--target", RUST_TARGET], Target.GCC: [], Target.NATIVE: ["-Ctarget-cpu=native"]}
         return ["rustc", "--edition=2024", "-Copt-level=3", *options[target], str(benchmark.source)]
     is_cxx = benchmark.source.suffix == ".cpp"
-    if target is Target.FAASM:
-        command = [str(SDK / ("faasm-c++" if is_cxx else "faasm-cc"))]
+    if target in ABI_OPTIONS:
+        command = [str(SDK / ("faasm-c++" if is_cxx else "faasm-cc")), ABI_OPTIONS[target]]
     else:
         command = ["g++" if is_cxx else "gcc", *(["-march=native"] if target is Target.NATIVE else [])]
     command += [OPTIMIZATION, str(benchmark.source)]
@@ -193,15 +202,16 @@ def compiler_version(target: Target, is_rust: bool) -> str:
     """Returns text that changes when the compiler, its libraries or the processor's features change."""
     if is_rust:
         return run_tool(["rustc", "--version"]) + run_tool(["rustc", "-Ctarget-cpu=native", "--print", "cfg"])
-    if target is Target.FAASM:
-        files = [Path(shutil.which(FAASM) or FAASM), *SDK.rglob("*"), *(CACHE / "c").rglob("*")]
-        return run_tool([str(SDK / "faasm-cc"), "--print-toolchain"]) + file_versions(files)
+    if target in ABI_OPTIONS:
+        libraries = CACHE / ("c-lp64" if target is Target.LP64 else "c")
+        files = [Path(shutil.which(FAASM) or FAASM), *SDK.rglob("*"), *libraries.rglob("*")]
+        return run_tool([str(SDK / "faasm-cc"), ABI_OPTIONS[target], "--print-toolchain"]) + file_versions(files)
     return run_tool(["gcc", "--version"]) + run_tool(["gcc", "-march=native", "-dM", "-E", "-x", "c", "-"])
 
 
 def build(benchmark: Benchmark, target: Target, progress: Callable[[str], None]) -> Path:
     """Returns the executable or module, and compiles it unless the cached one is current."""
-    output = BUILDS / target.value / (benchmark.name + (".wasm" if target is Target.FAASM else ""))
+    output = BUILDS / target.value / (benchmark.name + (".wasm" if target in ABI_OPTIONS else ""))
     command = [*compile_command(benchmark, target), "-o", str(output)]
     sources = [path.read_bytes() for path in [benchmark.source, KERNELS / "kernel.h"]]
     inputs = (command, sources, compiler_version(target, benchmark.is_rust))

@@ -25,6 +25,7 @@ pack_runtimes() ( # DIRECTORY
     unset WASI_SDK_PATH FAASM_TOOLCHAIN FAASM_PYTHON_RUNTIME
     install_package_tools
     "$recipes/c/build"
+    "$recipes/c/build" --abi lp64
     "$recipes/lapack/build" --all
     "$recipes/python/build" --with numpy
     # The interpreter for the host in the cache was linked against this machine's glibc.
@@ -37,7 +38,8 @@ pack_runtimes() ( # DIRECTORY
     fi
     python3 "$parts/runtimes.py" --python "$FAASM_CACHE/python" --native "$sysroot/python" --wheels "$work/wheels" \
         --cache "$target/runtimes" --out "$1" \
-        "$("$recipes/c/build" --directory)" "$("$recipes/lapack/build" --directory)"
+        "$("$recipes/c/build" --directory)" "$("$recipes/c/build" --abi lp64 --directory)" \
+        "$("$recipes/lapack/build" --directory)"
 )
 
 # Prints the oldest version of glibc on which a wheel with this binary runs.

@@ -12,6 +12,7 @@ MINUTE = 60
 HOUR = 60 * MINUTE
 BUILD = ("release-build",)
 WHEEL = (*BUILD, "wheel-build")
+ALL_TESTS = 'scripts/test --all --strict --resume "$RELEASE_STEP_DIR/results"'
 COMBINED = f"FAASM_COMBINED_FAULTS=1000 scripts/test --strict --timeout {3 * HOUR} faults::combined::nothing"
 SIMULATION = f"FAASM_SIM_SECONDS={HOUR} scripts/test --strict --timeout {2 * HOUR} state::sim::random_faults"
 
@@ -20,7 +21,8 @@ STEPS = [
     Step("setup", "scripts/setup --all", 3 * HOUR, is_preparation=True),
     Step("check", "scripts/check", 90 * MINUTE),
     Step("patch-releases", f"{HERE}/patch-releases", 15 * MINUTE),
-    Step("tests", 'scripts/test --all --strict --resume "$RELEASE_STEP_DIR/results"', 8 * HOUR),
+    Step("tests", f"FAASM_ABI=ilp32 {ALL_TESTS}", 8 * HOUR),
+    Step("tests-lp64", f"FAASM_ABI=lp64 {ALL_TESTS}", 8 * HOUR),
     Step("mpi-restores", f"{HERE}/mpi-restores", 2 * HOUR),
     Step("state-simulation", SIMULATION, 3 * HOUR),
     Step("faults-3", f"FAASM_COMBINED_NODES=3 {COMBINED}", 4 * HOUR),
