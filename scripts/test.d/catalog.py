@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import os
 import subprocess
 import sys
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from caches import cache_directory
@@ -26,13 +27,15 @@ class Test:
     path: Path
     # The name within its binary.
     name: str
+    # The value of FAASM_ABI, if the test runs once with each.
+    abi: str = field(default="", compare=False)
 
     @property
     def is_in_library(self) -> bool:
         return self.binary.partition("::")[0] == "lib"
 
     def __str__(self) -> str:
-        return f"{self.binary}::{self.name}"
+        return f"{self.binary}::{self.name}" + (f"::{self.abi}" if self.abi else "")
 
 
 def build(show: Callable[[str], None]) -> dict[str, Path]:
@@ -60,11 +63,19 @@ def build(show: Callable[[str], None]) -> dict[str, Path]:
     return binaries
 
 
+@functools.cache
+def has_lp64() -> bool:
+    """Whether the C libraries for LP64 are built."""
+    command = [str(ROOT / "sdk/toolchains/c/build"), "--abi", "lp64", "--check"]
+    return subprocess.run(command, check=False, timeout=LIST_SECONDS).returncode == 0
+
+
 def build_sdk_library() -> None:
     """Compiles the SDK's library now, so that no test with a deadline waits for it."""
-    for options in ([], ["-pthread"]):
-        command = [str(ROOT / "sdk/c/faasm-cc"), *options, "-x", "c", "-", "-o", os.devnull]
-        output_of(command, SDK_SECONDS, "int main(void) { return 0; }")
+    for abi in ["-milp32", "-mlp64"] if has_lp64() else ["-milp32"]:
+        for options in ([abi], [abi, "-pthread"]):
+            command = [str(ROOT / "sdk/c/faasm-cc"), *options, "-x", "c", "-", "-o", os.devnull]
+            output_of(command, SDK_SECONDS, "int main(void) { return 0; }")
 
 
 def update_python_runtime() -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import dataclasses
 import math
 import os
 import random
@@ -17,6 +18,7 @@ from catalog import (
     Test,
     build,
     build_sdk_library,
+    has_lp64,
     list_tests,
     listed_in,
     update_python_runtime,
@@ -87,9 +89,19 @@ def network_settings(name: str) -> dict[str, str]:
     return {"FAASM_TEST_EXECUTORS": "3"} if is_selected and not name.startswith("faults::idle_memory") else {}
 
 
+def with_both_abis(tests: list[Test], listed: set[Test]) -> list[Test]:
+    """Replaces each listed test with one for each ABI."""
+    if listed and not has_lp64():
+        sys.exit("test: the C libraries for LP64 are not built; run ./scripts/setup --ci")
+    abis = {False: [""], True: ["ilp32", "lp64"]}
+    return [dataclasses.replace(test, abi=abi) for test in tests for abi in abis[test in listed]]
+
+
 def plan(options: argparse.Namespace, tests: list[Test], lists: Path, logs: Path) -> list[Plan]:
     """The selected tests, in the order in which they start. `lists` is the directory of long.txt."""
     long, exclusive, online = (listed_in(lists / f"{name}.txt", tests) for name in ("long", "exclusive", "online"))
+    if (options.ci or options.all) and not os.environ.get("FAASM_ABI"):
+        tests = with_both_abis(tests, listed_in(lists / "both-abis.txt", tests))
     for name in options.names:
         if not any(name in str(test) for test in tests):
             sys.exit(f"test: no test's name contains `{name}`; see --all --list")
@@ -121,7 +133,7 @@ def plan(options: argparse.Namespace, tests: list[Test], lists: Path, logs: Path
         Plan(
             test=test,
             timeout=options.timeout or timeout(test),
-            environment=network_settings(str(test)) | environment,
+            environment=network_settings(str(test)) | environment | ({"FAASM_ABI": test.abi} if test.abi else {}),
             wrapper=[] if test in online else wrapper,
             is_exclusive=test in exclusive,
             log=logs / f"{str(test).replace('::', '.')}.log",

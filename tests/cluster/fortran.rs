@@ -133,6 +133,11 @@ fn calls_between_fortran_and_c() {
 }
 
 #[test]
+fn structures_and_complex_numbers_by_value() {
+    assert_prints_as_with_gfortran("by_value.f90 by_value.c");
+}
+
+#[test]
 fn kinds_wide_indices_and_complex_values_in_indirect_calls() {
     assert_prints_as_with_gfortran("target.f90");
 }

@@ -10,6 +10,7 @@ use faasm_testkit::guests::guest;
 use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
+mod abi;
 mod accidents;
 mod failures;
 mod files;

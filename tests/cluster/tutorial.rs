@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use faasm_testkit::abi::has_lp64;
 use faasm_testkit::commands::{binary, reaper};
 
 const README: &str = include_str!("../../README.md");
@@ -66,7 +67,7 @@ fn follow(page: &str) -> usize {
     // Kills the nodes when its stdin is closed, which also happens if an assertion fails.
     let mut cleanup = reaper(&home.join(".local/share/faasm"));
 
-    let mut commands = 0;
+    let (mut commands, mut exports) = (0, String::new());
     for block in page.split("```").skip(1).step_by(2) {
         if let Some(source) = block.strip_prefix("c\n") {
             let name = source.lines().next().and_then(|line| line.strip_prefix("// "));
@@ -75,7 +76,10 @@ fn follow(page: &str) -> usize {
         } else if let Some(session) = block.strip_prefix("console") {
             for step in session.split("\n$ ").skip(1) {
                 let (line, shown) = step.split_once('\n').unwrap_or((step, ""));
-                let printed = run(home, line);
+                let printed = run(home, &format!("{exports}{line}"));
+                if line.starts_with("export ") {
+                    exports += &format!("{line}\n");
+                }
                 assert_eq!(stable_words(line, &printed), stable_words(line, shown), "{line}");
                 commands += 1;
             }
@@ -88,6 +92,9 @@ fn follow(page: &str) -> usize {
 
 #[test]
 fn the_commands_of_the_tutorial_print_what_it_shows() {
+    if !has_lp64() {
+        return;
+    }
     let commands = follow(TUTORIAL);
     assert!(commands >= 10, "only {commands} commands were found in the tutorial");
 }

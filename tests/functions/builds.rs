@@ -4,6 +4,7 @@
 use std::process::Command;
 
 use faasm_harness::{NO_FORTRAN, require};
+use faasm_testkit::abi::has_lp64;
 
 use crate::toolchain::has_full_toolchain;
 
@@ -76,5 +77,12 @@ fn build_systems_find_blas_and_lapack() {
 fn x86_intrinsics_are_simd_instructions_with_the_same_results() {
     if succeeds("grep -qw avx2 /proc/cpuinfo") {
         compare("intrinsics");
+    }
+}
+
+#[test]
+fn cmake_and_configure_build_for_lp64() {
+    if has_lp64() && succeeds("cmake --version; autoconf --version") {
+        compare("abi");
     }
 }

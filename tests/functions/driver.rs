@@ -1,69 +1,10 @@
 //! The compiler driver: its plan, and the decisions that it derives from sources and objects.
 
-use std::path::Path;
-use std::process::{Command, Output};
-
 use faasm_harness::skip;
-use faasm_testkit::ranks::Ranks;
 use wasmparser::{Parser, Payload};
 
+use crate::build::Build;
 use crate::toolchain::has_full_toolchain;
-
-const ROOT: &str = env!("CARGO_MANIFEST_DIR");
-
-struct Build(tempfile::TempDir);
-
-impl Build {
-    fn with(files: &[(&str, &str)]) -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        for (name, text) in files {
-            std::fs::write(directory.path().join(name), text).unwrap();
-        }
-        Self(directory)
-    }
-
-    /// Runs a shell command in which `cc` is the driver.
-    fn try_shell(&self, line: &str) -> Output {
-        let mut shell = Command::new("sh");
-        shell.args(["-ec", &format!("cc() {{ \"$DRIVER\" \"$@\"; }}; {line}")]);
-        shell.env("DRIVER", Path::new(ROOT).join("sdk/c/faasm-cc"));
-        shell.current_dir(self.0.path()).output().unwrap()
-    }
-
-    /// Runs a command that must succeed, and returns its stderr.
-    #[track_caller]
-    fn shell(&self, line: &str) -> String {
-        let output = self.try_shell(line);
-        let messages = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(output.status.success(), "{line}: {messages}");
-        messages
-    }
-
-    fn read(&self, name: &str) -> Vec<u8> {
-        std::fs::read(self.0.path().join(name)).unwrap()
-    }
-
-    /// Runs `a.out`, and returns its result and what it printed.
-    fn run(&self) -> (String, String) {
-        let module = self.read("a.out").into();
-        let outcome = Ranks::new().run_module("a.out", &module, 1, &[]).remove(0);
-        (format!("{:?}", outcome.result), String::from_utf8_lossy(&outcome.log).into_owned())
-    }
-
-    /// Checks that a command builds the same program with the driver and with gcc.
-    #[track_caller]
-    fn agrees_with_gcc(&self, line: &str) {
-        let native =
-            self.try_shell(&format!("cc() {{ gcc \"$@\"; }}; {line}; ./a.out; rm -f *.[oa]"));
-        assert!(native.status.success(), "{native:?}");
-        assert_eq!(self.shell(line), "");
-        assert_eq!(
-            self.run(),
-            ("Ok(0)".into(), String::from_utf8(native.stdout).unwrap()),
-            "{line}"
-        );
-    }
-}
 
 #[test]
 fn a_dry_run_prints_the_commands_and_creates_nothing() {
@@ -153,8 +94,8 @@ fn formats_for_a_64_bit_long_print_what_they_do_on_linux() {
     let main = "#include <stdint.h>\n#include <stdio.h>\n#include \"show.h\"\n\
                 int main(void) { long small = 7; show(5000000000); printf(\"%lld %d\\n\", small, 8); }\n";
     let build = Build::with(&[("show.h", header), ("main.c", main)]);
-    build.agrees_with_gcc("cc main.c");
-    build.agrees_with_gcc("cc -w -c main.c; cc main.o");
+    build.agrees_with_gcc("export FAASM_ABI=ilp32; cc main.c");
+    build.agrees_with_gcc("export FAASM_ABI=ilp32; cc -w -c main.c; cc main.o");
     assert_eq!(build.read("show.h"), header.as_bytes());
 }
 

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use bytes::Bytes;
 use faasm::wire::jobs::bundle;
+use faasm_testkit::abi::has_lp64;
 use faasm_testkit::ranks::Ranks;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
@@ -103,6 +104,35 @@ fn a_missing_lazily_bound_function_fails_the_call_and_is_named() {
     let made = in_c();
     let (result, log) = run(&made, "program.wasm", &files(&made), &["late"]);
     assert!(result.contains("nobody_has_this"), "{result}\n{log}");
+}
+
+#[test]
+fn a_library_of_the_other_abi_is_rejected_and_named() {
+    if !has_lp64() {
+        return;
+    }
+    for (program, library) in [("-mlp64", "-milp32"), ("-milp32", "-mlp64")] {
+        let made = Build::new().with("plugin.c", &["-shared", library], "libplugin.so").with(
+            "opens.c",
+            &[program],
+            "program.wasm",
+        );
+        let files = [("libplugin.so", made.read("libplugin.so"))];
+        let (_, log) = run(&made, "program.wasm", &files, &[]);
+        let expected = format!("libplugin.so: the library is for {}", &library[2..]);
+        assert!(log.contains(&expected), "{log}");
+    }
+}
+
+#[test]
+fn a_callback_of_a_common_type_is_bridged_across_modules() {
+    let made = Build::new().with("callback.c", &["-shared", "-DLIBRARY"], "libvisit.so").with(
+        "callback.c",
+        &[],
+        "program.wasm",
+    );
+    let files = [("libvisit.so", made.read("libvisit.so"))];
+    assert_eq!(run(&made, "program.wasm", &files, &[]), ("Ok(0)".into(), "abc\n".into()));
 }
 
 #[test]

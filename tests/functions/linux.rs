@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use faasm_harness::skip;
+use faasm_testkit::abi::{Abi, has_lp64};
 
 use crate::toolchain::has_full_toolchain;
 
@@ -20,9 +21,9 @@ fn options(source: &Path, prefix: &str) -> Vec<String> {
     lines.flat_map(|line| shlex::split(line).expect("options should be quoted correctly")).collect()
 }
 
-fn compile(compiler: &Path, source: &Path, lto: &str, output: &Path) {
+fn compile(compiler: &Path, source: &Path, variant: &[&str], output: &Path) {
     let mut command = Command::new(compiler);
-    command.arg(lto);
+    command.args(variant);
     command.arg("-O2").arg(source).args(options(source, "// cc: ")).args(["-lm", "-o"]).arg(output);
     let result = command.output().unwrap();
     assert!(result.status.success(), "{command:?}: {}", String::from_utf8_lossy(&result.stderr));
@@ -41,23 +42,24 @@ fn is_cxx(source: &Path) -> bool {
 }
 
 /// Returns a description of the first difference, if there is one.
-fn compare(source: &Path) -> Option<String> {
+fn compare(source: &Path, abis: [Abi; 2]) -> Option<String> {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name);
     let compiler = if is_cxx(source) { "g++" } else { "gcc" };
-    compile(Path::new(compiler), source, "-fno-lto", &path("native"));
+    compile(Path::new(compiler), source, &[], &path("native"));
     std::fs::create_dir(path("work")).unwrap();
     let mut linux = Command::new("timeout");
     linux.args([TIMEOUT, "../native"]).current_dir(path("work"));
     let expected = observed(&linux.stdin(Stdio::null()).output().unwrap());
     assert!(expected.len() > 1, "{} prints nothing on Linux", source.display());
-    ["-fno-lto", "-flto"].into_iter().find_map(|lto| compare_function(source, lto, &expected))
+    let mut variants = ["-fno-lto", "-flto"].into_iter().zip(abis);
+    variants.find_map(|(lto, abi)| compare_function(source, &[lto, abi.option()], &expected))
 }
 
-fn compare_function(source: &Path, lto: &str, expected: &[String]) -> Option<String> {
+fn compare_function(source: &Path, variant: &[&str], expected: &[String]) -> Option<String> {
     let directory = tempfile::tempdir().unwrap();
     let compiler = if is_cxx(source) { "sdk/c/faasm-c++" } else { "sdk/c/faasm-cc" };
-    compile(&Path::new(ROOT).join(compiler), source, lto, &directory.path().join("test.wasm"));
+    compile(&Path::new(ROOT).join(compiler), source, variant, &directory.path().join("test.wasm"));
     std::fs::create_dir(directory.path().join("work")).unwrap();
     let mut function = Command::new(env!("CARGO_BIN_EXE_faasm"));
     function.args(["run", "--temporary", "test.wasm", "--output", "stdout", "--dir", "work"]);
@@ -67,7 +69,7 @@ fn compare_function(source: &Path, lto: &str, expected: &[String]) -> Option<Str
 
     let (linux, faasm) = expected.iter().zip(&actual).find(|(linux, faasm)| linux != faasm)?;
     let log = String::from_utf8_lossy(&output.stderr);
-    Some(format!("{} with {lto}:\nLinux: {linux}\nfaasm: {faasm}\n{log}", source.display()))
+    Some(format!("{} with {variant:?}:\nLinux: {linux}\nfaasm: {faasm}\n{log}", source.display()))
 }
 
 /// Returns whether this machine has the data that a program needs, and reports a skip if not.
@@ -82,6 +84,11 @@ fn can_run_natively(source: &Path) -> bool {
 }
 
 fn compare_all(area: &str) {
+    // Two builds cover both settings of `-flto` and both ABIs.
+    compare_under(area, [Abi::preferred(), Abi::usual()]);
+}
+
+fn compare_under(area: &str, abis: [Abi; 2]) {
     if !has_full_toolchain() {
         return;
     }
@@ -90,7 +97,7 @@ fn compare_all(area: &str) {
     sources.retain(|path| path.extension().is_some_and(|it| it == "c" || it == "cpp"));
     assert!(!sources.is_empty(), "there are no programs for {area}");
     sources.retain(|source| can_run_natively(source));
-    let differences: Vec<_> = sources.iter().filter_map(|source| compare(source)).collect();
+    let differences: Vec<_> = sources.iter().filter_map(|source| compare(source, abis)).collect();
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
@@ -132,4 +139,11 @@ fn sockets_behave_as_on_linux() {
 #[test]
 fn stacks_behave_as_on_linux() {
     compare_all("stacks");
+}
+
+#[test]
+fn with_lp64_types_and_arithmetic_are_those_of_linux() {
+    if has_lp64() {
+        compare_under("lp64", [Abi::Lp64; 2]);
+    }
 }

@@ -1,5 +1,7 @@
 //! Functions, libraries and MPI programs on instances in the test process, without a cluster.
 
+mod abi;
+mod build;
 mod builds;
 mod driver;
 mod files;

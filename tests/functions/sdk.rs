@@ -94,7 +94,7 @@ fn every_guest_and_example_has_the_exports_and_imports_that_the_runtime_expects(
 
 /// An instance of a module that can compute, but not call its host.
 fn instance_of(path: &Path) -> (wasmtime::Store<()>, wasmtime::Instance) {
-    let engine = wasmtime::Engine::default();
+    let engine = wasmtime::Engine::new(wasmtime::Config::new().wasm_wide_arithmetic(true)).unwrap();
     let module = wasmtime::Module::from_file(&engine, path).unwrap();
     let mut linker = wasmtime::Linker::new(&engine);
     linker.define_unknown_imports_as_traps(&module).unwrap();
@@ -183,7 +183,7 @@ fn without_a_toolchain_the_error_says_what_to_do() {
     }
     let run = |sdk: Option<&str>| {
         let mut command = faasm_cc();
-        command.args(["x.c", "-o", "x.wasm"]).env("PATH", tools.path());
+        command.args(["-milp32", "x.c", "-o", "x.wasm"]).env("PATH", tools.path());
         command.env("FAASM_CACHE", tools.path()).env_remove("WASI_SDK_PATH");
         sdk.map(|path| command.env("WASI_SDK_PATH", path));
         let output = command.output().unwrap();
@@ -433,7 +433,8 @@ fn overflowing_longs_cause_a_warning() {
         let source =
             "#include <stdint.h>\n#include <stdio.h>\n#include <time.h>\n#include <vector>\n";
         let source = format!("{source}void run(int64_t large, FILE *file, long it) {{ {body} }}\n");
-        let (output, _directory) = compile("longs.cpp", &source, &["-c", "-Wall", "-Werror"]);
+        let (output, _directory) =
+            compile("longs.cpp", &source, &["-milp32", "-c", "-Wall", "-Werror"]);
         (output.status.success(), text_of(&output))
     };
     for body in ["it = large * 2;", "it = time(nullptr) * 1000;", "fread(&it, sizeof it, 1, file);"]
@@ -456,7 +457,7 @@ fn posix_functions_also_link_with_debians_toolchain() {
     }
     let directory = tempfile::tempdir().unwrap();
     let output = Command::new(Path::new(ROOT).join("sdk/c/faasm-mpicc"))
-        .env("FAASM_TOOLCHAIN", "debian")
+        .envs([("FAASM_TOOLCHAIN", "debian"), ("FAASM_ABI", "ilp32")])
         .env_remove("WASI_SDK_PATH")
         .args(["-Wall", "-Wextra", "-Wno-unused-parameter", "-Werror", "-o"])
         .arg(directory.path().join("out.wasm"))

@@ -28,7 +28,10 @@ pub fn has_full_toolchain() -> bool {
 /// Whether Debian's toolchain is installed, which takes root and dpkg. Reports a skip if it is not.
 pub fn has_debian_toolchain() -> bool {
     let mut driver = Command::new(faasm_harness::repository().join("sdk/c/faasm-cc"));
-    driver.env("FAASM_TOOLCHAIN", "debian").env_remove("WASI_SDK_PATH").arg("--print-toolchain");
+    driver
+        .env("FAASM_TOOLCHAIN", "debian")
+        .env_remove("WASI_SDK_PATH")
+        .args(["-milp32", "--print-toolchain"]);
     let is_installed = driver.output().expect("faasm-cc should start").status.success();
     faasm_harness::require(is_installed, "Debian's toolchain is not installed")
 }

@@ -35,7 +35,7 @@ static int inspect(void)
         return 3;
     const char *named = getenv("NAMED") ? getenv("NAMED") : "none";
     int length = snprintf(line, sizeof line, "%s %s links=%d same=%d %lld %s %s", remembered, named,
-                          (int)first.st_nlink, first.st_ino == second.st_ino, sparse.st_size - FAR, end, elements);
+                          (int)first.st_nlink, first.st_ino == second.st_ino, (long long)(sparse.st_size - FAR), end, elements);
     return write_call_output(line, length);
 }
 

@@ -10,9 +10,11 @@ use faasm_harness::{cache_directory, repository};
 
 use crate::commands::profile_directory;
 
-/// The SDK, the recipe of the toolchain, and the compiler driver with its dependencies.
-const COMPILER_SOURCES: [&str; 5] =
-    ["sdk/c", "sdk/toolchains/c", "sdk/toolchains/sources.ini", "src/cc", "Cargo.lock"];
+/// The SDK, the recipe of the toolchain, and the dependencies of the compiler driver.
+const COMPILER_SOURCES: [&str; 4] =
+    ["sdk/c", "sdk/toolchains/c", "sdk/toolchains/sources.ini", "Cargo.lock"];
+/// The driver, and the crate with which it lowers modules.
+pub(crate) const DRIVER_SOURCES: [&str; 2] = ["src/cc", "src/rewrite"];
 
 /// The cache entry for the result of `compiler`, which compiles `source`. It may not exist yet.
 pub(crate) fn entry(compiler: &Command, source: &Path) -> PathBuf {
@@ -21,7 +23,7 @@ pub(crate) fn entry(compiler: &Command, source: &Path) -> PathBuf {
     let variables: Vec<_> = compiler.get_envs().collect();
     let program = Path::new(compiler.get_program()).file_name();
     key.update(format!("{program:?} {arguments:?} {variables:?} {}", toolchain()).as_bytes());
-    for path in COMPILER_SOURCES {
+    for path in COMPILER_SOURCES.into_iter().chain(DRIVER_SOURCES) {
         hash_tree(&mut key, &repository().join(path));
     }
     if !is_driver_current() {
@@ -37,7 +39,7 @@ pub(crate) fn entry(compiler: &Command, source: &Path) -> PathBuf {
 fn is_driver_current() -> bool {
     let built = profile_directory().join("faasm");
     std::env::var_os("FAASM").is_some_and(|selected| built == selected)
-        && modified(&built) >= newest_in(&repository().join("src/cc"))
+        && DRIVER_SOURCES.iter().all(|path| modified(&built) >= newest_in(&repository().join(path)))
 }
 
 /// Describes the toolchain that the driver selects, with its version.

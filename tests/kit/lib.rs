@@ -11,10 +11,11 @@
 //! | [`netns`] | A cluster in network namespaces, for network faults |
 //! | [`client`], [`raw_peer`] | Clients for HTTP and for the protocol between nodes |
 //! | [`actors`] | Clients of actors |
-//! | [`guests`], [`modules`] | Compiled and generated modules |
+//! | [`guests`], [`abi`], [`modules`] | Compiled and generated modules |
 //! | [`fanout`] | Fan-outs, and where their children run |
 //! | [`commands`], [`wait`] | Running programs, and polling for a condition |
 
+pub mod abi;
 pub mod actors;
 pub mod client;
 pub mod cluster;

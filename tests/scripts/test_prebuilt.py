@@ -75,15 +75,16 @@ class Installation(unittest.TestCase):
         self.assertIn("built by one", self.build())
 
     def test_the_compiler_completes_the_prebuilt_toolchain_without_setup(self) -> None:
-        home = Path(self.execute(REPO / "sdk/toolchains/c/build", "--directory").stdout.strip())
-        self.install({"sysroot/include/stdio.h": b"", "empty/": b""}, "c", home.name)
         self.write("clang/include/stddef.h", "")
         for tool in ("clang-22", "wasm-ld-22", "llvm-ar-22"):
             self.write(f"tools/{tool}", f"#!/bin/sh\necho '{self.root}/clang'\n")
-        done = self.execute(self.binary, "cc", "--print-toolchain")
-        self.assertIn(f"the libc in {home}", done.stdout, done.stderr)
-        self.assertTrue((home / "resource/include/stddef.h").exists())
-        self.assertEqual(list(PACKER["read_files"](home)), ["bin/", "empty/", "sysroot/include/stdio.h"])
+        for abi in ("ilp32", "lp64"):
+            home = Path(self.execute(REPO / "sdk/toolchains/c/build", "--abi", abi, "--directory").stdout.strip())
+            self.install({"sysroot/include/stdio.h": b"", "empty/": b""}, home.parent.name, home.name)
+            done = self.execute(self.binary, "cc", f"-m{abi}", "--print-toolchain")
+            self.assertIn(f"the libc in {home}", done.stdout, done.stderr)
+            self.assertTrue((home / "resource/include/stddef.h").exists())
+            self.assertEqual(list(PACKER["read_files"](home)), ["bin/", "empty/", "sysroot/include/stdio.h"])
 
     def test_the_client_prefers_the_binary_of_its_wheel_to_the_one_in_path(self) -> None:
         site = "lib/python3/site-packages"

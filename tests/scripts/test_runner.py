@@ -30,7 +30,7 @@ class RunnerTest(unittest.TestCase):
     def setUp(self):
         self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
         os.environ["SAMPLES"] = str(self.directory)
-        self.write_lists(long="", exclusive="", online="")
+        self.write_lists(long="", exclusive="", online="", **{"both-abis": ""})
 
     def write_lists(self, **lists):
         for name, text in lists.items():
@@ -129,6 +129,17 @@ class RunnerTest(unittest.TestCase):
         for arguments, omitted in (([], {"hangs"}), (["--ci"], set()), (["--all"], set())):
             selected = {plan.test for plan in self.plan(*arguments)}
             self.assertEqual({test.name for test in self.tests if test not in selected}, omitted)
+
+    def test_a_listed_test_runs_with_both_abis_unless_the_environment_selects_one(self):
+        def runs(*arguments):
+            return sorted((str(it.test), it.environment.get("FAASM_ABI")) for it in self.plan("noisy", *arguments))
+
+        self.write_lists(**{"both-abis": "samples::noisy"})
+        with mock.patch.dict(os.environ, FAASM_ABI=""), mock.patch.object(run, "has_lp64", lambda: True):
+            self.assertEqual(runs("--ci"), [("samples::noisy::ilp32", "ilp32"), ("samples::noisy::lp64", "lp64")])
+            self.assertEqual(runs(), [("samples::noisy", "")])
+            os.environ["FAASM_ABI"] = "lp64"
+            self.assertEqual(runs("--ci"), [("samples::noisy", "lp64")])
 
     def test_a_name_that_matches_no_test_is_an_error(self):
         with self.assertRaisesRegex(SystemExit, "`misspelt`"):

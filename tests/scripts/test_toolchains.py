@@ -148,10 +148,11 @@ class Installers(unittest.TestCase):
             self.publish(name, conda_package(name, programs.get(name, {})))
         # The libraries exist, so only the compiler is missing.
         home = Path(self.shell("sdk/toolchains/c/build --directory").strip())
-        self.shell(f"mkdir -p '{home}' resource/include")
+        lp64_home = Path(self.shell("sdk/toolchains/c/build --abi lp64 --directory").strip())
+        self.shell(f"mkdir -p '{home}' '{lp64_home}' resource/include")
         self.assertIn("missing: clang 22", self.shell("sdk/toolchains/setup --check --lang c", status=1))
         self.assertIn("MPI: installed", self.shell("sdk/toolchains/setup --lang c"))
-        self.assertTrue((home / "bin/clang-22").exists())
+        self.assertTrue((home / "bin/clang-22").exists() and (lp64_home / "bin/clang-22").exists())
         # Only a build of the libraries would have needed this tool.
         self.assertIn("Installing patch from conda-forge", self.shell("require_tools patch"))
         self.assertEqual(self.shell("require_tools patch; patch"), "patched\n")

@@ -1,5 +1,6 @@
 //! The setting `--actor`, and actors in projects and schedules.
 
+use faasm_testkit::abi::has_lp64;
 use faasm_testkit::guests::guest;
 
 use super::{CLUSTER, err, fails, json, ok, out, shell, upload_guests};
@@ -49,6 +50,9 @@ fn a_function_keeps_its_mode_while_it_has_actors() {
 
 #[test]
 fn each_run_of_a_project_gets_a_new_actor() {
+    if !has_lp64() {
+        return;
+    }
     let directory = tempfile::tempdir().unwrap();
     let project = directory.path().join("counter");
     let project = project.to_str().expect("a path");

@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::process::Child;
 
+use faasm_testkit::abi::has_lp64;
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -10,6 +11,9 @@ use super::{Home, succeeds};
 
 #[test]
 fn new_projects_run_without_a_cluster() {
+    if !has_lp64() {
+        return;
+    }
     let home = Home::new();
     home.ok("new hello");
     assert_eq!(home.ok("run hello --input Ada"), "Hello, Ada!\n");
@@ -28,6 +32,9 @@ fn new_projects_run_without_a_cluster() {
 
 #[test]
 fn larger_templates_run_too() {
+    if !has_lp64() {
+        return;
+    }
     let home = Home::new();
     for (name, language) in [("plus", "C++"), ("2nd.try", "rust")] {
         home.ok(&format!("new {name} --lang {language}"));
@@ -40,7 +47,7 @@ fn larger_templates_run_too() {
 #[test]
 fn run_suggests_a_temporary_node_if_the_selected_cluster_does_not_exist() {
     let home = Home::new();
-    home.ok("new hello");
+    home.write("hello/main.c", "int main(void) { return 0; }");
     let output = home.faasm("run hello --data-dir missing").output().unwrap();
     let message = String::from_utf8_lossy(&output.stderr);
     assert!(message.contains("no cluster found") && message.contains("--temporary"), "{message}");
@@ -66,6 +73,7 @@ fn a_manifest_says_how_to_build_and_upload() {
         ("nmae = 'x'", 120, "nmae"),
         ("upload.memroy = 1", 120, "memory, run-time"),
         ("upload.memory = 'much'", 120, "much"),
+        ("build.abi = '64'", 120, "\"lp64\" or \"ilp32\""),
         ("build.sources = ['gone.c']", 125, "gone.c"),
         ("build = { command = 'true', module = 'q.wasm' }", 125, "did not create"),
     ] {
@@ -73,6 +81,25 @@ fn a_manifest_says_how_to_build_and_upload() {
         home.fails("build p", code, words);
     }
     home.fails("build", 120, "faasm new");
+}
+
+#[test]
+fn a_new_project_has_a_64_bit_long_and_its_setting_overrides_the_environment() {
+    if !has_lp64() {
+        return;
+    }
+    let home = Home::new();
+    let width = |abi: &str| {
+        let output = home.faasm("run p").env("FAASM_ABI", abi).output().unwrap();
+        output.status.code().unwrap()
+    };
+    home.ok("new p");
+    home.write("p/main.c", "int main(void) { return sizeof(long); }");
+    assert_eq!(width("ilp32"), 8);
+    home.write("p/faasm.toml", "build = { abi = 'ilp32', command = '\"$CC\" main.c -o p.wasm' }");
+    assert_eq!(width("lp64"), 4);
+    home.write("p/faasm.toml", "");
+    assert_eq!([width("lp64"), width("")], [8, 4]);
 }
 
 struct Running(Child);

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use faasm_testkit::abi::has_lp64;
 use faasm_testkit::client::agent;
 use serde_json::{Value, json};
 
@@ -61,6 +62,9 @@ fn check_webhook(language: &str) {
 
 #[test]
 fn c_template_serves_a_greeting() {
+    if !has_lp64() {
+        return;
+    }
     check_template("c");
 }
 
@@ -71,7 +75,9 @@ fn rust_template_serves_a_greeting() {
 
 #[test]
 fn c_webhook_verifies_forwards_and_counts() {
-    check_webhook("c");
+    if has_lp64() {
+        check_webhook("c");
+    }
 }
 
 #[test]

@@ -92,7 +92,9 @@ fn object_file_links_with_a_new_source() {
     let source = "long width(void);\nint main(void) { return (int)width(); }\n";
     fs::write(path("main.c"), source).expect("the source should be written");
     let cluster = Processes::up(1);
-    cluster.run_ok(&["cc", &path("main.c"), &path("width.o"), "-o", &path("width.wasm")]);
+    let mut link =
+        cluster.command(&["cc", &path("main.c"), &path("width.o"), "-o", &path("width.wasm")]);
+    faasm_testkit::commands::succeeds(link.env_remove("FAASM_ABI"));
     cluster.run_ok(&["upload", "alice/width", &path("width.wasm")]);
     let response = cluster.invoke(1, "width", "", b"");
     assert_eq!(

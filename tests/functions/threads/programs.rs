@@ -200,7 +200,8 @@ fn a_toolchain_without_threads_warns_and_builds_for_one() {
         return;
     }
     let project = Project::new();
-    let built = project.try_cc("-pthread -fopenmp main.c part.c", &[("FAASM_TOOLCHAIN", "debian")]);
+    let built =
+        project.try_cc("-milp32 -pthread -fopenmp main.c part.c", &[("FAASM_TOOLCHAIN", "debian")]);
     let message = String::from_utf8_lossy(&built.stderr);
     assert!(
         built.status.success() && message.contains("has no libc with thread support"),

@@ -25,17 +25,17 @@ program ieee
   call inquiries(ieee_up, ieee_invalid)
   call ieee_set_status(status)
 contains
-  ! Only the native program, which has 64-bit pointers, supports these features.
+  ! Only the native program supports these features.
   subroutine inquiries(mode, flag)
-    use, intrinsic :: iso_c_binding
+    use, intrinsic :: iso_fortran_env
     use, intrinsic :: ieee_exceptions, only: has_flag => ieee_support_flag
     type(ieee_round_type) :: mode
     type(ieee_flag_type) :: flag
     logical :: down, overflow
     down = ieee_support_rounding(ieee_down, 1.0)
     overflow = ieee_support_flag(ieee_overflow)
-    print '(*(l2))', ieee_support_rounding(rounding), c_intptr_t == 8 .eqv. [down, overflow, has_flag(flag, x), &
-      ieee_support_rounding(x=x, round_value=mode), ieee_support_halting(flag), ieee_support_standard(x), &
+    print '(*(l2))', ieee_support_rounding(rounding), index(compiler_version(), 'GCC') > 0 .eqv. [down, overflow, &
+      has_flag(flag, x), ieee_support_rounding(x=x, round_value=mode), ieee_support_halting(flag), ieee_support_standard(x), &
       ieee_support_underflow_control(x)]
   end subroutine
 

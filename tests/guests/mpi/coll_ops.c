@@ -164,8 +164,15 @@ static void integers(void) {
     ON(MPI_UNSIGNED_SHORT, INTEGER, uint16_t, u16);
     ON(MPI_INT, INTEGER, int32_t, i32);
     ON(MPI_UNSIGNED, INTEGER, uint32_t, u32);
+#ifdef __LP64__
+    ON(MPI_LONG, INTEGER, int64_t, i64);
+    ON(MPI_UNSIGNED_LONG, INTEGER, uint64_t, u64);
+    ON(MPI_AINT, INTEGER, int64_t, i64);
+#else
     ON(MPI_LONG, INTEGER, int32_t, i32);
     ON(MPI_UNSIGNED_LONG, INTEGER, uint32_t, u32);
+    ON(MPI_AINT, INTEGER, int32_t, i32);
+#endif
     ON(MPI_LONG_LONG, INTEGER, int64_t, i64);
     ON(MPI_UNSIGNED_LONG_LONG, INTEGER, uint64_t, u64);
     ON(MPI_INT8_T, INTEGER, int8_t, i8);
@@ -182,7 +189,6 @@ static void integers(void) {
     ON(MPI_INTEGER4, FORTRAN_INTEGER, int32_t, i32);
     ON(MPI_INTEGER8, FORTRAN_INTEGER, int64_t, i64);
     ON(MPI_BYTE, BYTE, uint8_t, u8);
-    ON(MPI_AINT, INTEGER, int32_t, i32);
     ON(MPI_OFFSET, INTEGER, int64_t, i64);
     ON(MPI_COUNT, INTEGER, int64_t, i64);
 }

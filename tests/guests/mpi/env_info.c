@@ -48,7 +48,8 @@ static void names(void) {
     CHECK(version == 5 && subversion == 0);
     CHECK(MPI_Get_library_version(text, &length) == MPI_SUCCESS && length == (int)strlen(text));
     CHECK(MPI_Get_processor_name(text, &length) == MPI_SUCCESS && length == (int)strlen(text));
-    CHECK(MPI_Abi_get_version(&version, &subversion) == MPI_SUCCESS && version == 1);
+    CHECK(MPI_Abi_get_version(&version, &subversion) == MPI_SUCCESS && version == MPI_ABI_VERSION);
+    CHECK(version == (sizeof(MPI_Comm) == sizeof(void *) ? 1 : -1));
     double *numbers;
     CHECK(MPI_Alloc_mem(800, MPI_INFO_NULL, &numbers) == MPI_SUCCESS);
     for (int i = 0; i < 100; i++) {

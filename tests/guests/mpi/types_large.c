@@ -62,12 +62,13 @@ static void sizes(void) {
     CHECK(size == MPI_UNDEFINED);
     MPI_Type_size_c(type, &big);
     CHECK(big == 4 * BILLION);
+    const MPI_Count narrow_extent = sizeof extent == 8 ? 8 * BILLION - 4 : MPI_UNDEFINED;
     MPI_Type_get_extent(type, &lb, &extent);
-    CHECK(lb == 0 && extent == MPI_UNDEFINED);
+    CHECK(lb == 0 && extent == narrow_extent);
     MPI_Type_get_extent_c(type, &low, &far);
     CHECK(low == 0 && far == 8 * BILLION - 4);
     MPI_Type_get_true_extent(type, &lb, &extent);
-    CHECK(lb == 0 && extent == MPI_UNDEFINED);
+    CHECK(lb == 0 && extent == narrow_extent);
     MPI_Type_commit(&type);
     MPI_Pack_size(1, type, MPI_COMM_SELF, &size);
     CHECK(size == MPI_UNDEFINED);

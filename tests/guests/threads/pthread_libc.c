@@ -14,6 +14,13 @@
 
 #define PLACES 256
 #define LINES 500
+#ifdef __LP64__
+#define BEYOND_LONG "9223372036854775808"
+#define BEYOND_UNSIGNED_LONG "18446744073709551616"
+#else
+#define BEYOND_LONG "2147483648"
+#define BEYOND_UNSIGNED_LONG "4294967296"
+#endif
 
 // Each block begins with its size, and is filled with a byte that follows from that.
 static unsigned char *_Atomic places[PLACES];
@@ -32,7 +39,7 @@ static void *churn(void *number)
 {
     unsigned seed = (unsigned)(uintptr_t)number;
     for (int round = 0; round < 20000; round++) {
-        const size_t size = 5 + (size_t)rand_r(&seed) % (round % 64 == 0 ? 1 << 19 : round % 4 == 0 ? 8000 : 300);
+        const size_t size = sizeof size + 1 + (size_t)rand_r(&seed) % (round % 64 == 0 ? 1 << 19 : round % 4 == 0 ? 8000 : 300);
         unsigned char *_Atomic *const place = &places[rand_r(&seed) % PLACES];
         unsigned char *block, *const old = atomic_exchange(place, NULL);
         const size_t had = old != NULL ? checked_size(old) : 0, align = (size_t)16 << round % 9;
@@ -120,8 +127,8 @@ static void numbers(void)
 {
     char text[32], *end;
     CHECK(strtol(" -0x1fz", &end, 0) == -31 && *end == 'z' && strtoul("x", &end, 10) == 0 && *end == 'x');
-    CHECK(strtol("2147483648", NULL, 10) == LONG_MAX && errno == ERANGE && strtol("-9999999999", NULL, 10) == LONG_MIN);
-    CHECK(strtoul("4294967296", NULL, 10) == ULONG_MAX && strtoll("-9223372036854775808", NULL, 10) == LLONG_MIN);
+    CHECK(strtol(BEYOND_LONG, NULL, 10) == LONG_MAX && errno == ERANGE && strtol("-9" BEYOND_LONG, NULL, 10) == LONG_MIN);
+    CHECK(strtoul(BEYOND_UNSIGNED_LONG, NULL, 10) == ULONG_MAX && strtoll("-9223372036854775808", NULL, 10) == LLONG_MIN);
     CHECK(snprintf(text, sizeof text, "%.2Lf", strtold("1.25", NULL)) == 4 && strcmp(text, "1.25") == 0);
 }
 
