@@ -70,7 +70,7 @@ static __attribute__((noinline)) double weigh(long long n, double x) { calls++; 
 
 static void casts_of_static_functions(void)
 {
-    printf("%g\n", ((double (*)(double, long))weigh)(1.5, -4));
+    printf("%g\n", ((double (*)(double, int))weigh)(1.5, 4));
     ((int (*)(int, double))weigh)(1, 2);
     printf("%d calls\n", calls);
 }
