@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fmt;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::abi::{self, Abi};
@@ -397,16 +398,19 @@ impl<'a> LinkStep<'a> {
         // Build systems copy the libraries from the output of `-v`, and some of Fortran's are temporary.
         let linker = self.linker.clone();
         let linker = if self.mode.has_fortran { linker.without("-v") } else { linker };
-        let mut output = linker.capture_stderr()?;
         let module = self.context.request.module_path();
+        let earlier = file_version(module);
+        let mut output = linker.capture_stderr()?;
+        // The linker writes no module for `-o /dev/null` or `-Wl,--version`. A file that was there
+        // before must then stay as it is.
+        let is_written = file_version(module).is_some_and(|it| Some(it) != earlier);
         if self.mode.has_fortran || blas::is_linked(self.context, &self.inputs) {
             output.stderr = fortran::link::review_warnings(&output.stderr).inspect_err(|_| {
                 // Otherwise make would take the module for complete.
-                let _best_effort = module.is_file().then(|| std::fs::remove_file(module));
+                let _best_effort = is_written.then(|| std::fs::remove_file(module));
             })?;
         }
-        // There is no module after `-o /dev/null` or `-Wl,--version`.
-        if output.code != 0 || !module.is_file() {
+        if output.code != 0 || !is_written {
             return output.report();
         }
         if self.has_undefined_functions(module)? {
@@ -449,6 +453,12 @@ impl fmt::Display for LinkStep<'_> {
         self.preparations.iter().try_for_each(|clang| writeln!(f, "{clang}"))?;
         self.linker.fmt(f)
     }
+}
+
+/// The inode and the time of the last change of a regular file.
+fn file_version(path: &Path) -> Option<(u64, i64, i64)> {
+    let metadata = path.metadata().ok().filter(std::fs::Metadata::is_file)?;
+    Some((metadata.ino(), metadata.ctime(), metadata.ctime_nsec()))
 }
 
 /// Whether an object wraps the libc's allocator, and so links only with `--wrap`.

@@ -73,6 +73,18 @@ fn a_link_of_both_abis_fails_and_names_a_file_of_each() {
     }
 }
 
+#[test]
+fn a_query_of_the_linker_leaves_an_existing_output_unchanged() {
+    if !has_lp64() {
+        return;
+    }
+    let build = Build::with(&[("main.c", WIDTH), ("a.out", "another program")]);
+    for option in ["-mlp64", "-milp32"] {
+        build.shell(&format!("cc {option} -Wl,--version main.c"));
+        assert_eq!(build.read("a.out"), b"another program");
+    }
+}
+
 /// The node rejects a module if the type of an import differs from its own.
 #[test]
 fn with_lp64_every_function_of_mpi_has_the_type_that_the_host_expects() {
