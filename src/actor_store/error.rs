@@ -3,9 +3,10 @@
 use faasm_consensus::ProposeError;
 use faasm_consensus::secrets::SecretError;
 use faasm_state::global::StateError;
-use faasm_types::errno::{CallError, Errno};
+use faasm_types::cause::ErrorCause;
+use faasm_types::errno::{ACTOR_NOT_STORED_PREFIX, CallError, Errno};
 use faasm_types::id::FunctionKey;
-use faasm_wire::actors::{ActorId, NO_SPACE_PREFIX};
+use faasm_wire::actors::ActorId;
 use faasm_wire::state::OpRejection;
 
 const NO_INTACT_COPY: &str = "no running node has an intact copy; start any nodes that are down, \
@@ -22,9 +23,9 @@ pub enum ActorStoreError {
     Indeterminate(String),
     #[error("the state of actors is unavailable: {0}")]
     Unavailable(String),
-    #[error("{prefix}{0}", prefix = NO_SPACE_PREFIX)]
+    #[error("{prefix}{0}", prefix = ACTOR_NOT_STORED_PREFIX)]
     Quota(String),
-    #[error("{prefix}the disks of its replicas are full", prefix = NO_SPACE_PREFIX)]
+    #[error("{prefix}the disks of its replicas are full", prefix = ACTOR_NOT_STORED_PREFIX)]
     DiskFull,
     #[error("function {0} not found")]
     NoFunction(FunctionKey),
@@ -53,12 +54,6 @@ impl ActorStoreError {
             }
             other => other.into(),
         }
-    }
-
-    /// Whether `error` was [`Self::Quota`] or [`Self::DiskFull`]. Its code is not enough, because
-    /// a damaged actor or the committed failure of a turn can have the same.
-    pub fn is_out_of_space(error: &CallError) -> bool {
-        matches!(error.code, Errno::Quota | Errno::Io) && error.detail.starts_with(NO_SPACE_PREFIX)
     }
 
     pub fn code(&self) -> Errno {
@@ -98,6 +93,8 @@ impl From<ProposeError> for ActorStoreError {
 
 impl From<ActorStoreError> for CallError {
     fn from(error: ActorStoreError) -> Self {
-        Self::new(error.code(), error.to_string())
+        let lacks_space = matches!(error, ActorStoreError::Quota(_) | ActorStoreError::DiskFull);
+        let cause = lacks_space.then_some(ErrorCause::ActorNotStored);
+        Self { cause, ..Self::new(error.code(), error.to_string()) }
     }
 }

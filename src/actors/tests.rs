@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_types::cause::ErrorCause;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, FunctionKey, Incarnation, NodeId};
 use faasm_util::clock::ExpiryTime;
@@ -350,7 +351,8 @@ fn a_failed_placement_does_not_deny_an_earlier_delivery() {
         panic!("{effects:?}");
     };
     assert_eq!(sent.result.as_ref().unwrap_err().code, Errno::Unavailable);
-    assert_eq!(numbered.result, Err(CallError::new(Errno::Limit, "failed to start the actor: x")));
+    let not_started = CallError::new(Errno::Limit, "failed to start the actor: x");
+    assert_eq!(numbered.result, Err(not_started.with_cause(ErrorCause::ActorNotStarted)));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The JSON representation of errors.
 
+use faasm_types::cause::{Applied, ErrorCause};
 use faasm_types::errno::{CallError, Errno};
 use faasm_wire::calls::record_details::BriefResult;
 use schemars::JsonSchema;
@@ -22,22 +23,60 @@ pub struct ErrorView {
     /// open; otherwise absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied: Option<bool>,
+    /// Present if the code alone does not tell how to react.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<CauseView>,
+}
+
+/// The cause of an error, for programs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CauseView {
+    /// Such as `actor-not-stored`. Later releases may add names.
+    pub name: String,
+    /// Whether the operation has taken effect: `no`, `possibly`, or `not-this-attempt` if only an
+    /// earlier attempt with the same idempotency key or number may have.
+    pub applied: String,
+}
+
+impl From<ErrorCause> for CauseView {
+    fn from(cause: ErrorCause) -> Self {
+        Self { name: cause.name().to_owned(), applied: cause.applied().name().to_owned() }
+    }
 }
 
 impl ErrorView {
     /// Creates an error that has none of the optional fields.
     pub fn new(code: impl Into<String>, detail: impl Into<String>) -> Self {
-        Self { code: code.into(), detail: detail.into(), call: None, limit: None, applied: None }
+        Self {
+            code: code.into(),
+            detail: detail.into(),
+            call: None,
+            limit: None,
+            applied: None,
+            cause: None,
+        }
+    }
+
+    /// Whether the error leaves it open if an earlier attempt of the same message has applied.
+    pub fn is_about_this_attempt_only(&self) -> bool {
+        if let Some(cause) = &self.cause {
+            return cause.applied == Applied::NotThisAttempt.name();
+        }
+        // A node of release 0.4 sends no cause.
+        let code = Errno::ALL.iter().find(|code| code.name() == self.code);
+        let cause = code.and_then(|code| CallError::from_released_form(*code, &self.detail).cause);
+        cause.is_some_and(|cause| cause.applied() == Applied::NotThisAttempt)
     }
 }
 
 impl From<&CallError> for ErrorView {
     fn from(error: &CallError) -> Self {
-        // The error of an actor that fails to start has a prefix.
-        let CallError { code, detail } = CallError::run_time_limit();
-        let limit =
-            (error.code == code && error.detail.ends_with(&detail)).then(|| "run-time".to_owned());
-        Self { limit, ..Self::new(error.code.name(), error.detail.as_str()) }
+        let is_too_slow = error.cause.is_some_and(ErrorCause::is_run_time_limit);
+        Self {
+            limit: is_too_slow.then(|| "run-time".to_owned()),
+            cause: error.cause.map(CauseView::from),
+            ..Self::new(error.code.name(), error.detail.as_str())
+        }
     }
 }
 
@@ -48,6 +87,7 @@ pub fn split_result(result: &BriefResult) -> (Option<u8>, Option<ErrorView>) {
     }
     // A later build may have stored a code that this one does not know.
     let known = Errno::ALL.iter().copied().find(|errno| errno.code() == result.code);
-    let error = CallError::new(known.unwrap_or(Errno::Failed), result.detail.as_str());
+    let error =
+        CallError::from_released_form(known.unwrap_or(Errno::Failed), result.detail.as_str());
     (None, Some(ErrorView::from(&error)))
 }

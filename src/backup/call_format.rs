@@ -89,7 +89,7 @@ pub fn from_backup(
 fn outcome_of(record: CallRecord) -> Result<BackupOutcome, BackupError> {
     let result = match record.result {
         Some(Ok(code)) => BackupResult::Returned(code),
-        Some(Err(CallError { code, detail })) => {
+        Some(Err(CallError { code, detail, .. })) => {
             BackupResult::Error { code: code.name().into(), detail }
         }
         None => {
@@ -129,7 +129,7 @@ fn record_of(row: &CallRow, outcome: BackupOutcome) -> Result<CallRecord, Backup
             let known = Errno::ALL.iter().find(|errno| errno.name() == code);
             let known =
                 known.ok_or_else(|| invalid_record(format!("unknown error code {code:?}")))?;
-            Err(CallError::new(*known, detail))
+            Err(CallError::from_released_form(*known, detail))
         }
     };
     let work = outcome.work.into_iter().map(|(node, function, calls, busy_us)| FunctionWork {

@@ -41,7 +41,6 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// The timeout of each request with which a starting node checks the bucket.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
-const CORRUPT_OBJECT_REMEDY: &str = "upload the same content again";
 
 /// The subdirectory for [`BucketMarker`]s.
 const MARKER_DIR: &str = "nodes";
@@ -308,7 +307,10 @@ impl BlobBucket {
             Err(BucketFailure::Other(error)) => return Err(error),
         };
         let corrupt = |reason: &str| {
-            self.error(&format!("object {object} is corrupt: {reason}; {CORRUPT_OBJECT_REMEDY}"))
+            BlobError::CorruptObject(format!(
+                "{}: object {object} is corrupt: {reason}; upload the same content again",
+                self.name
+            ))
         };
         let size = found.meta.size;
         let Some(len) = format::blob_len(size) else {
@@ -386,8 +388,7 @@ impl BlobBucket {
 impl BlobError {
     /// Whether a read found no intact copy of the blob.
     pub fn is_missing_or_corrupt(&self) -> bool {
-        matches!(self, Self::NotFound(..))
-            || matches!(self, Self::Bucket(text) if text.ends_with(CORRUPT_OBJECT_REMEDY))
+        matches!(self, Self::NotFound(..) | Self::CorruptObject(_))
     }
 }
 

@@ -124,6 +124,9 @@ pub enum BlobError {
     /// The bucket rejected a request, or its configuration or credentials are invalid.
     #[error("{0}")]
     Bucket(String),
+    /// The bucket has an object for the blob, but with other contents.
+    #[error("{0}")]
+    CorruptObject(String),
     #[error("blob store I/O error: {0}")]
     Io(String),
     #[error("the blob operation timed out: {0}")]

@@ -211,7 +211,7 @@ impl Calls {
         if error.code == Errno::TimedOut
             && let Some(reason) = live.wait_reason(&self.node)
         {
-            error = CallError::new(error.code, format!("{} (it was still {reason})", error.detail));
+            error = error.with_detail(format!("{} (it was still {reason})", error.detail));
         }
         if self.node.scheduler.take_queued(live.spec.call) {
             self.finish_unstarted(live, error);

@@ -78,7 +78,7 @@ impl ApiError {
 
     /// Replaces the explanation.
     pub fn with_detail(self, detail: &str) -> Self {
-        Self { error: CallError::new(self.error.code, detail), ..self }
+        Self { error: self.error.with_detail(detail), ..self }
     }
 
     /// Attaches the id of the call that the request created.

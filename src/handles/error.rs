@@ -46,7 +46,7 @@ impl ComponentError {
                 BlobError::TooLarge(_) => Errno::TooBig,
                 BlobError::Full(_) => Errno::Full,
                 BlobError::Unavailable(_) | BlobError::UnderReplicated { .. } => Errno::Unavailable,
-                BlobError::Bucket(_) | BlobError::Io(_) => Errno::Io,
+                BlobError::Bucket(_) | BlobError::CorruptObject(_) | BlobError::Io(_) => Errno::Io,
                 BlobError::TimedOut(_) => Errno::TimedOut,
             },
             Self::Secret(error) => CallError::from(error.clone()).code,

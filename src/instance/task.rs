@@ -10,6 +10,7 @@ use bytes::Bytes;
 use faasm_files::{FileTrees, TreeMount};
 use faasm_objects::ObjectClient;
 use faasm_state::access::StateProvider;
+use faasm_types::cause::ErrorCause;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, FunctionKey, NodeId};
 use faasm_wire::calls::endpoint::EndpointRequest;
@@ -324,7 +325,10 @@ impl TerminationReason {
             Self::SessionLapsed => {
                 (Errno::HostLost, "the node running the call lost its session with the cluster")
             }
-            Self::JobAborted => (Errno::Failed, "the MPI job was aborted"),
+            Self::JobAborted => {
+                let error = CallError::new(Errno::Failed, "the MPI job was aborted");
+                return error.with_cause(ErrorCause::JobAborted);
+            }
         };
         CallError::new(code, detail)
     }
@@ -403,9 +407,7 @@ impl CallControl {
     pub fn error(&self, reason: TerminationReason) -> CallError {
         use TerminationReason::{Cancelled, JobAborted, TimedOut};
         match (reason, self.message.get()) {
-            (JobAborted | TimedOut | Cancelled, Some(text)) => {
-                CallError::new(reason.error().code, text)
-            }
+            (JobAborted | TimedOut | Cancelled, Some(text)) => reason.error().with_detail(text),
             _ => reason.error(),
         }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use faasm_types::cause::ErrorCause;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::NodeId;
 use faasm_wire::jobs::{
@@ -100,7 +101,7 @@ impl OutcomeTally {
         report: Option<&RankExitReport>,
         tolerant: bool,
     ) -> JobAction {
-        if let (Err(CallError { code: Errno::Stale, detail }), None) = (result, report) {
+        if let (Err(CallError { code: Errno::Stale, detail, .. }), None) = (result, report) {
             self.late_start = Some(CallError::new(Errno::Stale, format!("rank {rank}: {detail}")));
             return if tolerant { JobAction::Continue } else { JobAction::Terminate };
         }
@@ -117,8 +118,7 @@ impl OutcomeTally {
         if let Some(aborted) = &report.aborted {
             let known = self.aborted.get_or_insert_with(|| aborted.clone());
             // The rank terminated because of another rank, or called `MPI_Abort` itself.
-            let is_induced =
-                matches!(result, Err(error) if error.detail.starts_with(&aborted.reason));
+            let is_induced = matches!(result, Err(error) if is_due_to(error, &aborted.reason));
             if is_induced || (known.code.is_some() && !report.finalized) {
                 return JobAction::Terminate;
             }
@@ -158,7 +158,7 @@ impl OutcomeTally {
         // Nodes that notice a failure at the same time each abort with a reason of their own.
         let local = report.aborted.as_ref().filter(|it| it.code.is_none());
         let is_induced = |error: &CallError| {
-            local.into_iter().chain([aborted]).any(|it| error.detail.starts_with(&it.reason))
+            local.into_iter().chain([aborted]).any(|it| is_due_to(error, &it.reason))
         };
         let fault = match result {
             Err(error) if is_induced(error) => return,
@@ -211,7 +211,7 @@ impl OutcomeTally {
             }
             (Some((_, RankFault::NotFinalized(code))), _) => Ok(*code),
             (Some((rank, RankFault::Failed(error))), _) => {
-                Err(CallError::new(error.code, format!("rank {rank}: {}", error.detail)))
+                Err(error.with_detail(format!("rank {rank}: {}", error.detail)))
             }
         }
     }
@@ -298,6 +298,15 @@ pub fn summarize_waits<'e>(errors: impl Iterator<Item = (u32, &'e CallError)>) -
         summary.push_str(&format!("; {word} {}{more} waited in {call}", listed.join(", ")));
     }
     summary
+}
+
+/// Whether a rank has failed only because its job was aborted for this reason.
+fn is_due_to(error: &CallError, abort_reason: &str) -> bool {
+    match error.cause {
+        Some(cause) => cause == ErrorCause::JobAborted,
+        // A node of release 0.4 sends no cause.
+        None => error.detail.starts_with(abort_reason),
+    }
 }
 
 #[cfg(test)]

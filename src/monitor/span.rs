@@ -166,7 +166,7 @@ impl CallSpan {
     pub(super) fn row(&self, node: NodeId) -> SpanRow {
         let shortened = |error: &CallError| {
             let detail: String = error.detail.chars().take(MAX_ROW_DETAIL_CHARS).collect();
-            CallError::new(error.code, detail)
+            error.with_detail(detail)
         };
         SpanRow {
             call: self.call,

@@ -180,7 +180,7 @@ impl Records {
         let share = accounts.budget.reserve(&accounts.user(user), len as usize);
         let share = share.map_err(|error| {
             let detail = format!("{}; {call} has completed, so request it again", error.detail);
-            CallError::new(error.code, detail)
+            error.with_detail(detail)
         })?;
         Ok(share.attach_to(bytes.await?))
     }

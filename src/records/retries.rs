@@ -1,8 +1,9 @@
 //! Decides whether and when a durable call is retried. Pure.
 
 use faasm_calls::completion::CallOutcome;
+use faasm_types::cause::ErrorCause;
 use faasm_types::errno::{CallError, Errno};
-use faasm_wire::actors::{MessageKind, NO_START_PREFIX};
+use faasm_wire::actors::MessageKind;
 use faasm_wire::function::{FunctionSettings, RetryCause};
 
 /// Limits the exponent of the backoff.
@@ -45,10 +46,10 @@ pub(super) fn allow_for_earlier_deliveries(outcome: &mut CallOutcome, count: u32
     if count > 1
         && outcome.generation == 0
         && let Err(error) = &mut outcome.result
-        && error.detail.starts_with(NO_START_PREFIX)
+        && error.cause.is_some_and(ErrorCause::is_failed_start)
     {
         let detail = format!("{}; an earlier delivery may have applied", error.detail);
-        *error = CallError::new(Errno::Unavailable, detail);
+        *error = CallError::new(Errno::Unavailable, detail).with_cause(ErrorCause::ReplyLost);
     }
 }
 
@@ -115,17 +116,18 @@ mod tests {
 
     #[test]
     fn a_resent_message_is_indeterminate_if_its_actor_cannot_start() {
-        let code = |detail: &str, count, generation| {
-            let error = CallError::new(Errno::Limit, detail);
+        let code = |cause, count, generation| {
+            let error = CallError { cause, ..CallError::new(Errno::Limit, "") };
             let failed = CallOutcome::failed(NodeId(1), Attempt(0), error);
             let mut outcome = CallOutcome { generation, ..failed };
             allow_for_earlier_deliveries(&mut outcome, count);
             outcome.result.unwrap_err().code
         };
-        assert_eq!(code(NO_START_PREFIX, 2, 0), Errno::Unavailable);
-        assert_eq!(code(NO_START_PREFIX, 1, 0), Errno::Limit);
-        assert_eq!(code(NO_START_PREFIX, 2, 1), Errno::Limit);
-        assert_eq!(code("the message is too large", 2, 0), Errno::Limit);
+        let not_started = Some(ErrorCause::ActorNotStarted);
+        assert_eq!(code(not_started, 2, 0), Errno::Unavailable);
+        assert_eq!(code(not_started, 1, 0), Errno::Limit);
+        assert_eq!(code(not_started, 2, 1), Errno::Limit);
+        assert_eq!(code(None, 2, 0), Errno::Limit);
     }
 
     #[test]

@@ -4,7 +4,10 @@
 //! `scripts/reference` generates `docs/reference/errors.md` from the comments of the codes. Each
 //! has a line `Retry: yes.`, `Retry: no.` or `Retry: if idempotent.`, which a note may follow.
 
+use rkyv::rancor::Fallible;
 use rkyv::{Archive, Deserialize, Serialize};
+
+use crate::cause::{ErrorCause, InPadding};
 
 macro_rules! codes {
     ($($(#[$doc:meta])* $name:ident = $value:literal, $text:literal;)*) => {
@@ -113,12 +116,21 @@ impl std::fmt::Display for Errno {
     }
 }
 
+/// How the details of three causes begin or end. Clients and nodes of release 0.4 depend on them.
+pub const ACTOR_NOT_STORED_PREFIX: &str = "failed to store the actor: ";
+pub const ACTOR_NOT_STARTED_PREFIX: &str = "failed to start the actor: ";
+const RUN_TIME_LIMIT_DETAIL: &str =
+    "the function exceeded its run-time limit; raise it with --run-time when uploading";
+
 /// The reason why a call failed without returning a result.
-#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[derive(Archive, Serialize, Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{code}: {detail}")]
 pub struct CallError {
     /// The class of the failure.
     pub code: Errno,
+    /// Set if the class alone does not tell how to react.
+    #[rkyv(with = InPadding)]
+    pub cause: Option<ErrorCause>,
     /// The cause and the remedy, in at most [`CallError::MAX_DETAIL`] bytes.
     pub detail: String,
 }
@@ -130,21 +142,56 @@ impl CallError {
     /// Truncates the detail to [`CallError::MAX_DETAIL`].
     pub fn new(code: Errno, detail: impl Into<String>) -> Self {
         let mut detail = detail.into();
-        if detail.len() > Self::MAX_DETAIL {
-            let mut end = Self::MAX_DETAIL;
-            while !detail.is_char_boundary(end) {
-                end -= 1;
-            }
-            detail.truncate(end);
-        }
-        Self { code, detail }
+        detail.truncate(detail.floor_char_boundary(Self::MAX_DETAIL));
+        Self { code, cause: None, detail }
+    }
+
+    /// Rebuilds an error from a form that has no cause, such as the messages of release 0.4.
+    pub fn from_released_form(code: Errno, detail: impl Into<String>) -> Self {
+        let error = Self::new(code, detail);
+        let detail = &error.detail;
+        let is_too_slow = code == Errno::Limit && detail.ends_with(RUN_TIME_LIMIT_DETAIL);
+        let cause = if detail.starts_with(ACTOR_NOT_STARTED_PREFIX) {
+            Some(if is_too_slow {
+                ErrorCause::ActorStartTooSlow
+            } else {
+                ErrorCause::ActorNotStarted
+            })
+        } else if matches!(code, Errno::Quota | Errno::Io) {
+            detail.starts_with(ACTOR_NOT_STORED_PREFIX).then_some(ErrorCause::ActorNotStored)
+        } else {
+            is_too_slow.then_some(ErrorCause::RunTimeLimit)
+        };
+        Self { cause, ..error }
+    }
+
+    pub fn with_cause(self, cause: ErrorCause) -> Self {
+        Self { cause: Some(cause), ..self }
+    }
+
+    /// The same error with another explanation.
+    pub fn with_detail(&self, detail: impl Into<String>) -> Self {
+        Self { cause: self.cause, ..Self::new(self.code, detail) }
+    }
+
+    pub fn has_cause(&self, cause: ErrorCause) -> bool {
+        self.cause == Some(cause)
     }
 
     /// The error of a call that exceeded its function's run-time limit.
     pub fn run_time_limit() -> Self {
-        let detail =
-            "the function exceeded its run-time limit; raise it with --run-time when uploading";
-        Self::new(Errno::Limit, detail)
+        Self::new(Errno::Limit, RUN_TIME_LIMIT_DETAIL).with_cause(ErrorCause::RunTimeLimit)
+    }
+}
+
+impl<D: Fallible + ?Sized> Deserialize<CallError, D> for ArchivedCallError {
+    fn deserialize(&self, deserializer: &mut D) -> Result<CallError, D::Error> {
+        let code: Errno = self.code.deserialize(deserializer)?;
+        let detail = self.detail.as_str();
+        Ok(match ErrorCause::from_byte(self.cause) {
+            Some(cause) => CallError::new(code, detail).with_cause(cause),
+            None => CallError::from_released_form(code, detail),
+        })
     }
 }
 
@@ -164,6 +211,42 @@ mod tests {
             let value = format!("({})", code.code());
             assert!(line.split_whitespace().any(|w| w == value), "{name} is {value}, not: {line}");
         }
+    }
+
+    /// The type as release 0.4 declares it.
+    #[derive(Archive, Serialize, Deserialize, PartialEq, Debug)]
+    struct ReleasedError {
+        code: Errno,
+        detail: String,
+    }
+
+    type Failure = rkyv::rancor::Error;
+
+    #[test]
+    fn a_cause_crosses_nodes_whatever_the_text_and_release_0_4_ignores_it() {
+        for cause in ErrorCause::ALL {
+            let error = CallError::new(Errno::Io, "any text at all").with_cause(cause);
+            let bytes = rkyv::to_bytes::<Failure>(&error).unwrap();
+            assert_eq!(rkyv::from_bytes::<CallError, Failure>(&bytes).unwrap(), error);
+            let released = rkyv::from_bytes::<ReleasedError, Failure>(&bytes).unwrap();
+            assert_eq!(released, ReleasedError { code: error.code, detail: error.detail });
+        }
+    }
+
+    #[test]
+    fn the_errors_of_release_0_4_get_their_causes_from_their_text() {
+        let cause_of = |code, detail: &str| {
+            let bytes = rkyv::to_bytes::<Failure>(&ReleasedError { code, detail: detail.into() });
+            rkyv::from_bytes::<CallError, Failure>(&bytes.unwrap()).unwrap().cause
+        };
+        let not_stored = "failed to store the actor: the disks of its replicas are full";
+        assert_eq!(cause_of(Errno::Io, not_stored), Some(ErrorCause::ActorNotStored));
+        assert_eq!(cause_of(Errno::Failed, not_stored), None);
+        let not_started = "failed to start the actor: unreachable";
+        assert_eq!(cause_of(Errno::Failed, not_started), Some(ErrorCause::ActorNotStarted));
+        assert_eq!(cause_of(Errno::Limit, RUN_TIME_LIMIT_DETAIL), Some(ErrorCause::RunTimeLimit));
+        let too_slow = format!("failed to start the actor: {RUN_TIME_LIMIT_DETAIL}");
+        assert_eq!(cause_of(Errno::Limit, &too_slow), Some(ErrorCause::ActorStartTooSlow));
     }
 
     #[test]

@@ -14,11 +14,6 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::calls::CallTimes;
 use crate::consensus::SessionId;
 
-/// Starts the errors for a lack of space. Nodes and clients recognize them by it.
-pub const NO_SPACE_PREFIX: &str = "failed to store the actor: ";
-/// Starts the error of a client's message whose actor could not check whether it is a duplicate.
-pub const NO_START_PREFIX: &str = "failed to start the actor: ";
-
 /// Maximum length of an actor's key in bytes. It becomes part of a key in the state.
 pub const MAX_ACTOR_KEY: usize = 256;
 

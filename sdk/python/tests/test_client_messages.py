@@ -56,7 +56,8 @@ class Senders(unittest.TestCase):
         self.assertEqual((len(self.requests), [outcome.output for outcome in self.outcomes]), (5, [b"reply"]))
 
     def test_a_full_disk_leaves_the_outcome_of_a_repeated_message_indeterminate(self):
-        full = json.dumps({"error": {"code": "FAASM_EIO", "detail": "failed to store the actor: full"}}).encode()
+        cause = {"name": "actor-not-stored", "applied": "not-this-attempt"}
+        full = json.dumps({"error": {"code": "FAASM_EIO", "detail": "any text", "cause": cause}}).encode()
         self.requests[0].on_done(NodeLostError("reset"))
         self.respond(1, b"A", 3)
         self.respond(1, b"E", 3, full)

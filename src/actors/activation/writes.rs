@@ -300,8 +300,8 @@ impl Activation {
     pub fn on_posted(&mut self, number: u64, result: Result<u8, CallError>, step: &mut Step) {
         let Some(post) = self.journal.remove_post(number) else { return };
         self.batch.add_entry(JournalEntry::Posted(number));
-        if let Err(CallError { code, detail }) = result {
-            let error = CallError::new(code, format!("{}: {detail}", post.to));
+        if let Err(error) = result {
+            let error = error.with_detail(format!("{}: {}", post.to, error.detail));
             self.warn("deliver a one-way message", error, step);
         }
     }

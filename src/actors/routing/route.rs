@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
-use faasm_actor_store::ActorStoreError;
-use faasm_types::errno::{CallError, Errno};
+use faasm_types::cause::ErrorCause;
+use faasm_types::errno::{ACTOR_NOT_STARTED_PREFIX, CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
 use faasm_wire::actors::{
     ActorId, ActorLocation, ActorMessage, ActorReservation, MailRejection, MailboxResponse,
-    MessageId, MessageKind, NO_START_PREFIX, OpenOutcome, SenderId,
+    MessageId, MessageKind, OpenOutcome, SenderId,
 };
 
 use super::stream::{Abandonment, MessageStream, PendingMessage, retry_delay_ms};
@@ -238,17 +238,23 @@ impl Route {
             "the actor may have handled the message, but failed to start again: {}",
             error.detail
         );
-        let is_out_of_space = ActorStoreError::is_out_of_space(error);
+        let is_out_of_space = error.has_cause(ErrorCause::ActorNotStored);
         let is_kept =
             |it: &PendingMessage| it.is_post() || (is_out_of_space && it.waits_for_space());
         let indeterminate = self.take(|it| !is_kept(it) && it.may_have_run());
-        index.fail(indeterminate, &CallError::new(Errno::Unavailable, detail), step);
+        let reply_lost =
+            CallError::new(Errno::Unavailable, detail).with_cause(ErrorCause::ReplyLost);
+        index.fail(indeterminate, &reply_lost, step);
         if !is_out_of_space && error.code != Errno::NoEnt {
             // Only a client knows whether it has sent its message before.
             let numbered = self
                 .take(|it| !is_kept(it) && matches!(it.envelope.id.sender, SenderId::Client(_)));
-            let detail = format!("{NO_START_PREFIX}{}", error.detail);
-            index.fail(numbered, &CallError::new(error.code, detail), step);
+            let cause = match error.cause {
+                Some(ErrorCause::RunTimeLimit) => ErrorCause::ActorStartTooSlow,
+                _ => ErrorCause::ActorNotStarted,
+            };
+            let detail = format!("{ACTOR_NOT_STARTED_PREFIX}{}", error.detail);
+            index.fail(numbered, &error.with_detail(detail).with_cause(cause), step);
         }
         index.fail(self.take(|it| !is_kept(it)), error, step);
         self.pause_after_failure(step);
@@ -276,7 +282,7 @@ impl Route {
                     false => (Errno::NoEnt, "was deleted"),
                 };
                 let detail = format!("the actor {} {cause} before it replied", self.actor);
-                let error = CallError::new(code, detail);
+                let error = CallError::new(code, detail).with_cause(ErrorCause::ReplyLost);
                 index.fail(self.take(PendingMessage::may_have_run), &error, step);
             }
             self.streams.values_mut().for_each(MessageStream::rewind);
@@ -316,14 +322,15 @@ impl Route {
         match response {
             Reply(id, head) => {
                 let no_space = head.result.as_ref().err();
-                let no_space = no_space.filter(|it| ActorStoreError::is_out_of_space(it)).cloned();
+                let no_space =
+                    no_space.filter(|it| it.has_cause(ErrorCause::ActorNotStored)).cloned();
                 if let Some(error) = &no_space
                     && stream.waits_for_space(id.number)
                 {
                     let successors = stream.on_out_of_space(id.number, step);
                     self.streams.values_mut().for_each(|stream| stream.postpone_retry(step));
                     let detail = format!("an earlier one-way message is waiting: {}", error.detail);
-                    return index.fail(successors, &CallError::new(error.code, detail), step);
+                    return index.fail(successors, &error.with_detail(detail), step);
                 }
                 let Some(message) = stream.on_reply(id.number, step) else { return };
                 self.attempts = 0;

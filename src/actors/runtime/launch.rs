@@ -85,10 +85,8 @@ impl ActorInstance {
         } else if !log.is_empty() {
             let tail = String::from_utf8_lossy(&log[log.len().saturating_sub(LOG_TAIL_BYTES)..]);
             if !error.detail.contains(tail.trim()) {
-                error = CallError::new(
-                    error.code,
-                    format!("{}; its log ends with: {}", error.detail, tail.trim()),
-                );
+                let detail = format!("{}; its log ends with: {}", error.detail, tail.trim());
+                error = error.with_detail(detail);
             }
         }
         // The state machine must know of the failure before the write that waits for a capture fails.

@@ -261,7 +261,7 @@ impl ActorShell {
             "{}; messages to actors on node {} are waiting: {shortage}",
             error.detail, self.calls.node.me
         );
-        CallError::new(error.code, detail)
+        error.with_detail(detail)
     }
 }
 

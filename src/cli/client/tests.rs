@@ -159,8 +159,13 @@ fn a_failed_submission_says_whether_its_call_may_have_been_stored() {
 
 #[test]
 fn a_failed_actor_does_not_hide_that_a_repeated_message_may_have_applied() {
-    for detail in ["failed to store the actor: full", "failed to start the actor: damaged"] {
-        let body = format!(r#"{{"error":{{"code":"FAASM_EIO","detail":"{detail}"}}}}"#);
+    let typed = r#""detail":"x","cause":{"name":"a-later-one","applied":"not-this-attempt"}"#;
+    let of_release_0_4 = [
+        r#""detail":"failed to store the actor: full""#,
+        r#""detail":"failed to start the actor: damaged""#,
+    ];
+    for fields in of_release_0_4.into_iter().chain([typed]) {
+        let body = format!(r#"{{"error":{{"code":"FAASM_EIO",{fields}}}}}"#);
         let (broken, _) = mock_node(String::new());
         let (second, _) = mock_member(response(500, &body), true);
         let message = post().repetition(super::request::Repetition::KeyedMessage);

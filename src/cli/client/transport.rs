@@ -9,7 +9,6 @@ use faasm_api::MAX_URI;
 use faasm_api::calls::{ErrorBody, ErrorView, ReadyView};
 use faasm_node::setup::MemberClient;
 use faasm_terminal::progress::{self, Progress};
-use faasm_wire::actors::{NO_SPACE_PREFIX, NO_START_PREFIX};
 use rustls::CertificateError;
 use serde::de::DeserializeOwned;
 use ureq::{Agent, SendBody};
@@ -188,9 +187,7 @@ impl ClusterClient {
                 && (last.is_some() || rejection.is_some());
             let attempt = self.try_node(base, req, &send).map_err(|mut error| {
                 if is_repeated_message
-                    && [NO_SPACE_PREFIX, NO_START_PREFIX]
-                        .iter()
-                        .any(|it| error.message.contains(it))
+                    && error.response.as_ref().is_some_and(|it| it.is_about_this_attempt_only())
                 {
                     error.message += "; an earlier attempt through another node may have applied";
                 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use faasm_files::change::{Inode, ROOT};
 use faasm_files::tree::FileTree;
 use faasm_rewrite::exports;
+use faasm_types::cause::ErrorCause;
 use faasm_types::errno::{CallError, Errno};
 use wasmtime::Result;
 
@@ -26,7 +27,8 @@ const MAX_SEARCHED_ENTRIES: usize = 100_000;
 const MAX_ACTOR_MAPPINGS: usize = 1_024;
 
 pub fn unrestorable(reason: &str) -> wasmtime::Error {
-    GuestStop::Fail(CallError::new(Errno::Inval, format!("{PREFIX}{reason}"))).into()
+    let error = CallError::new(Errno::Inval, format!("{PREFIX}{reason}"));
+    GuestStop::Fail(error.with_cause(ErrorCause::SnapshotImpossible)).into()
 }
 
 /// Returns the reason if an initialization failed only because no snapshot of it is possible. What
@@ -34,7 +36,7 @@ pub fn unrestorable(reason: &str) -> wasmtime::Error {
 pub fn unrestorable_reason<'a>(error: &'a CallError, log: &'a str) -> Option<&'a str> {
     let last_line = log.lines().next_back().filter(|_| error.code == Errno::Failed);
     let from_libc = last_line.and_then(|line| line.get(line.rfind(PREFIX)?..));
-    error.detail.starts_with(PREFIX).then_some(error.detail.as_str()).or(from_libc)
+    error.has_cause(ErrorCause::SnapshotImpossible).then_some(error.detail.as_str()).or(from_libc)
 }
 
 /// Fails if the module does not support snapshots.

@@ -1,6 +1,7 @@
 //! Explains on demand why calls wait, and recognizes the calls that no node can hold.
 
 use faasm_config::units::format_size;
+use faasm_types::cause::ErrorCause;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
 use faasm_util::plural::counted;
@@ -42,7 +43,7 @@ impl<T> PlacementState<T> {
             "the call reserves {needed}, but the largest node that may run it has {most} for \
              calls; lower `{option}`, or add a larger node"
         );
-        Err(CallError::new(code, detail))
+        Err(CallError::new(code, detail).with_cause(ErrorCause::ReservationTooLarge))
     }
 
     /// Why a call is queued; `None` if it is not.

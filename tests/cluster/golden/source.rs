@@ -298,7 +298,9 @@ fn variants(data: &syn::Data) -> Vec<Variant> {
 fn fields(fields: &syn::Fields) -> Vec<Field> {
     let field = |(field, member): (&syn::Field, syn::Member)| {
         let with = arguments(&field.attrs, "rkyv");
-        assert!(with.is_empty() || with.ends_with("Skip"), "unsupported rkyv attribute {with}");
+        // A field in padding leaves the layout as it is, and is 0 in the samples.
+        let is_outside_layout = with.ends_with("Skip") || with.ends_with("InPadding");
+        assert!(with.is_empty() || is_outside_layout, "unsupported rkyv attribute {with}");
         let serde = arguments(&field.attrs, "serde");
         Field { name: render(&member), kind: field.ty.clone(), serde, is_skipped: !with.is_empty() }
     };

@@ -11,10 +11,14 @@ class FaasmError(Exception):
         errno: Its negative value in `faasm.h`.
         detail: The cause and the remedy.
         call_id: The id of the call that failed, if a call was created and its id is known.
+        cause_name: A name such as `"actor-not-stored"`, if the code alone does not tell how to react.
+        applied: With a cause, whether the operation has taken effect: `"no"`, `"possibly"` or `"not-this-attempt"`.
     """
 
     code = "FAASM_EFAILED"
     errno: int | None = -9
+    cause_name: str | None = None
+    applied: str | None = None
 
     def __init__(self, detail: str, call_id: str | None = None) -> None:
         super().__init__(detail)

@@ -150,7 +150,7 @@ class Dispatcher:
             pool.idle[connection] = now
             connection.parser = ResponseParser()
         # A reservation that no node can hold has the status and the code of an input that does not fit yet.
-        is_final = isinstance(outcome, OutOfMemoryError) and "reserve_memory" in outcome.detail
+        is_final = isinstance(outcome, OutOfMemoryError) and outcome.cause_name == "reservation-too-large"
         if isinstance(outcome, FaasmError) and not is_final and (delay := response.retry_after(outcome)) is not None:
             self._rejected(pool, call, outcome, delay, now)
             return

@@ -33,8 +33,6 @@ _BATCH_MESSAGES, _BATCH_BYTES = 256, 1 << 20
 # Each batch in flight takes a connection. An actor that handles one message at a time gains nothing from more.
 _SERIAL_BATCHES = 4
 _RESEND_DELAY = 0.1
-# An actor that has no space or cannot start cannot tell whether it has handled an earlier copy of a message.
-_ACTOR_FAILURES = ("failed to store the actor: ", "failed to start the actor: ")
 
 
 class Message:
@@ -182,7 +180,7 @@ class Sender:
                     if isinstance(error, TryAgainError | UnavailableError) and number in self._open:
                         self._go_back(error)
                         break
-                    if any(text in str(error) for text in _ACTOR_FAILURES):
+                    if error.applied == "not-this-attempt":
                         self._reject(number, error)
                     else:
                         self._complete(number, error)

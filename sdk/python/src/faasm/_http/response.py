@@ -33,6 +33,8 @@ class Response(NamedTuple):
             error = from_code(fields["code"], fields["detail"], fields.get("call"))
             if isinstance(error, LimitExceededError):
                 error.limit = fields.get("limit")
+            if cause := fields.get("cause") or _cause_in_release_0_4(error):
+                error.cause_name, error.applied = cause["name"], cause["applied"]
             return error
         except (ValueError, KeyError, TypeError):
             # A proxy wrote this, and may have forwarded the request.
@@ -52,3 +54,14 @@ class Response(NamedTuple):
             return None
         seconds = self.headers.get("retry-after", "")
         return min(float(seconds), MAX_RETRY_AFTER) if seconds.isdecimal() else 1.0
+
+
+def _cause_in_release_0_4(error: FaasmError) -> dict[str, str] | None:
+    """Recognizes the causes on which this client depends in the error of a node that sends none."""
+    if "failed to store the actor: " in error.detail:
+        return {"name": "actor-not-stored", "applied": "not-this-attempt"}
+    if "failed to start the actor: " in error.detail:
+        return {"name": "actor-not-started", "applied": "not-this-attempt"}
+    if error.code == "FAASM_ENOMEM" and "reserve_memory" in error.detail:
+        return {"name": "reservation-too-large", "applied": "no"}
+    return None
