@@ -326,7 +326,8 @@ impl LiveCall {
         if let Some(activation) = self.spec.role.activation() {
             let is_exempt = self.control.is_exempt_from_run_limit(limit);
             let limit = if is_exempt { Duration::MAX } else { limit };
-            return activation.expire(now, limit).filter(|_| self.phase() != CallPhase::Done);
+            let reason = activation.expire(now, limit, &self.control.platform_waits);
+            return reason.filter(|_| self.phase() != CallPhase::Done);
         }
         let reason = match self.started_at.get() {
             _ if now >= self.spec.tree.deadline => TerminationReason::TimedOut,

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_instance::activation::SharedActivationHost;
-use faasm_instance::{CallTask, RankEvent, TerminationReason};
+use faasm_instance::{CallTask, PlatformWaits, RankEvent, TerminationReason};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
 use faasm_wire::actors::{ActorId, ActorTarget, MessageContext};
@@ -129,7 +129,12 @@ pub trait ActivationCall: Send + Sync {
     fn actor(&self) -> &ActorId;
     fn host(self: Arc<Self>) -> SharedActivationHost;
     /// The reason for which the caller must abort it. `run_limit` applies to each message and hook.
-    fn expire(&self, now: Instant, run_limit: Duration) -> Option<TerminationReason>;
+    fn expire(
+        &self,
+        now: Instant,
+        run_limit: Duration,
+        waits: &PlatformWaits,
+    ) -> Option<TerminationReason>;
     fn turn(&self) -> TurnContext;
     /// The waker for the completion of its children.
     fn waker(&self) -> Waker;

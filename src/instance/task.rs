@@ -30,6 +30,7 @@ use super::inspection;
 use super::inspection::call::{CallInspection, ThreadStack};
 use super::inspection::profile::ProfileSamples;
 use super::network::NetworkPolicy;
+use super::platform_waits::PlatformWaits;
 use super::ranks::RankEvent;
 
 /// The maximum input of a chained call, in bytes. The input is sent with the call.
@@ -370,6 +371,7 @@ pub struct CallControl {
     /// The call's log, until the call completes.
     pub(super) log_text: Mutex<Vec<u8>>,
     pub(super) activity: CallActivity,
+    pub platform_waits: PlatformWaits,
     /// The threads that have not exited; 0 for a module without threads.
     pub(super) live_threads: AtomicU32,
     /// Whether an actor's last turn left something that hibernation would lose.

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_calls::role::{ActivationCall, TurnContext};
-use faasm_instance::TerminationReason;
 use faasm_instance::activation::{
     ActivationHost, ActivationStart, ActorCommand, SharedActivationHost, TurnMessage, TurnMustEnd,
     TurnReply,
 };
+use faasm_instance::{PlatformWaits, TerminationReason};
 use faasm_types::errno::{CallError, Errno};
 use faasm_util::clock;
 use faasm_wire::actors::ActorId;
@@ -137,8 +137,13 @@ impl ActivationCall for ActorInstance {
         self
     }
 
-    fn expire(&self, now: Instant, run_limit: Duration) -> Option<TerminationReason> {
-        self.state.lock().expire(now, run_limit)
+    fn expire(
+        &self,
+        now: Instant,
+        run_limit: Duration,
+        waits: &PlatformWaits,
+    ) -> Option<TerminationReason> {
+        self.state.lock().expire(now, run_limit, waits)
     }
 
     fn turn(&self) -> TurnContext {

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use faasm_calls::role::TurnContext;
 use faasm_calls::tree::CancelScope;
-use faasm_instance::TerminationReason;
 use faasm_instance::activation::{ActivationStart, ActorCommand, TurnMessage};
+use faasm_instance::{PlatformWaits, TerminationReason};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{Attempt, CallId};
 use faasm_util::clock;
@@ -22,6 +22,8 @@ use crate::{ActivationEvent, ActorEvent, ActorPost, Mail};
 
 /// How long a durable handler may take to react to a cancellation, before its turn is undone.
 const CANCELLATION_GRACE: Duration = Duration::from_secs(5);
+/// A durable actor that has waited this long for memory starts again, possibly on another node.
+const MAX_MEMORY_WAIT: Duration = Duration::from_secs(60);
 
 /// The records of a capture. The response to the start has none.
 type InstanceResponse = Result<Vec<Bytes>, CallError>;
@@ -31,7 +33,7 @@ pub(super) struct ActorInstance {
     /// The id of its call and of its activation.
     pub id: CallId,
     pub actor: ActorId,
-    /// No other lock is taken under this one.
+    /// Only the lock of its [`PlatformWaits`] is taken under this one.
     pub state: Mutex<InstanceExchange>,
     pub waker: OnceLock<Waker>,
     /// Notified when all earlier turns have been committed.
@@ -113,13 +115,22 @@ impl InstanceExchange {
     }
 
     /// A cancellation never aborts a volatile actor, which would lose its variables.
-    pub fn expire(&mut self, now: Instant, run_limit: Duration) -> Option<TerminationReason> {
+    pub fn expire(
+        &mut self,
+        now: Instant,
+        run_limit: Duration,
+        waits: &PlatformWaits,
+    ) -> Option<TerminationReason> {
         let has_lasted = |since: Option<Instant>, limit| {
             since.is_some_and(|since| now.saturating_duration_since(since) >= limit)
         };
+        let running_since = self.busy_since().map(|since| since + waits.exempt_since(since, now));
         let cancelled_at = self.open.values().next().and_then(|message| message.cancelled_at);
-        let reason = if has_lasted(self.busy_since(), run_limit) {
+        let reason = if has_lasted(running_since, run_limit) {
             TerminationReason::RunLimit
+        } else if self.is_durable && waits.memory_wait(now) >= MAX_MEMORY_WAIT {
+            // This records no failure, as when the node stops.
+            TerminationReason::Stopping
         } else if self.is_durable && has_lasted(cancelled_at, CANCELLATION_GRACE) {
             TerminationReason::Cancelled
         } else {
@@ -204,6 +215,7 @@ impl ActorInstance {
 
 #[cfg(test)]
 mod tests {
+    use faasm_instance::PlatformResource;
     use faasm_wire::actors::SenderId;
 
     use super::*;
@@ -222,18 +234,42 @@ mod tests {
     fn a_cancellation_aborts_only_a_durable_turn_and_only_after_the_grace_period() {
         for is_durable in [false, true] {
             let (mut state, before) = (handling_a_message(is_durable), clock::now());
-            assert_eq!(state.expire(before + CANCELLATION_GRACE, RUN_LIMIT), None);
+            assert_eq!(
+                state.expire(before + CANCELLATION_GRACE, RUN_LIMIT, &PlatformWaits::default()),
+                None
+            );
             state.cancel(ID);
-            assert_eq!(state.expire(before + CANCELLATION_GRACE / 2, RUN_LIMIT), None);
-            let reason = state.expire(clock::now() + CANCELLATION_GRACE, RUN_LIMIT);
+            assert_eq!(
+                state.expire(before + CANCELLATION_GRACE / 2, RUN_LIMIT, &PlatformWaits::default()),
+                None
+            );
+            let reason = state.expire(
+                clock::now() + CANCELLATION_GRACE,
+                RUN_LIMIT,
+                &PlatformWaits::default(),
+            );
             assert_eq!(reason, is_durable.then_some(TerminationReason::Cancelled));
+        }
+    }
+
+    #[test]
+    fn a_long_wait_for_memory_interrupts_a_durable_turn_and_fails_no_turn() {
+        let run_limit = Duration::from_secs(2);
+        for is_durable in [false, true] {
+            let waits = PlatformWaits::default();
+            let mut state = handling_a_message(is_durable);
+            let start = clock::now();
+            waits.begin(PlatformResource::Memory, start);
+            assert_eq!(state.expire(start + MAX_MEMORY_WAIT / 2, run_limit, &waits), None);
+            let reason = state.expire(start + MAX_MEMORY_WAIT, run_limit, &waits);
+            assert_eq!(reason, is_durable.then_some(TerminationReason::Stopping));
         }
     }
 
     #[test]
     fn a_turn_does_not_fail_for_the_run_time_of_its_predecessor() {
         let mut state = handling_a_message(true);
-        let reason = state.expire(clock::now() + RUN_LIMIT, RUN_LIMIT);
+        let reason = state.expire(clock::now() + RUN_LIMIT, RUN_LIMIT, &PlatformWaits::default());
         assert_eq!((reason, state.was_aborted_late()), (Some(TerminationReason::RunLimit), false));
         state.turn = None;
         state.open(Mail::Alarm);

@@ -11,6 +11,7 @@ use super::signal::ActivationSignal;
 use crate::host::waits::block_state;
 use crate::host::wasi::descriptors::OpenFile;
 use crate::outputs::flush_files;
+use crate::platform_waits::PlatformWaitGuard;
 use crate::{InstanceState, WaitKind};
 
 /// The part of a call's resources that only an activation has.
@@ -130,6 +131,7 @@ impl InstanceState {
             return Ok(());
         }
         let flushed = flush_files(files, None, self.control_runtime.clone());
+        let _exempt = PlatformWaitGuard::storage(self);
         block_state(self, |_| WaitKind::Other, flushed).await
     }
 
@@ -150,7 +152,11 @@ impl InstanceState {
         let durable = self.activation.as_ref().filter(|actor| actor.is_durable);
         if let Some(commits) = durable.and_then(|actor| actor.host.pending_commits()) {
             // Boxed, so that it does not enlarge the future of every host call.
-            Box::pin(block_state(self, |_| WaitKind::Other, commits)).await;
+            Box::pin(async {
+                let _exempt = PlatformWaitGuard::storage(self);
+                block_state(self, |_| WaitKind::Other, commits).await;
+            })
+            .await;
         }
     }
 }

@@ -21,6 +21,7 @@ use super::calls::{child_handle, read_input, suspend_for_child};
 use super::waits::block_for;
 use super::{chain_options, guest, imports, try_errno};
 use crate::activation::GuestActorTarget;
+use crate::platform_waits::PlatformWaitGuard;
 use crate::{Guest, InstanceState, WaitKind};
 
 /// The part of the struct that has fields, and its valid sizes, in bytes.
@@ -86,6 +87,7 @@ async fn delete(caller: &mut Guest<'_>, target: u32) -> Outcome<i32> {
         return Ok(Ok(1));
     }
     let host = state.host.clone();
+    let _exempt = PlatformWaitGuard::storage(state);
     Ok(block_for(caller, WaitKind::Other, host.delete_actor(target)).await.map(i32::from))
 }
 
@@ -96,6 +98,7 @@ async fn generation(caller: &mut Guest<'_>, target: u32) -> Outcome<i64> {
         return Ok(Ok(actor.generation.cast_signed()));
     }
     let host = state.host.clone();
+    let _exempt = PlatformWaitGuard::storage(state);
     let found = block_for(caller, WaitKind::Other, host.actor_generation(target)).await;
     Ok(found.map(u64::cast_signed))
 }

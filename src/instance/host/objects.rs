@@ -9,6 +9,7 @@ use wasmtime::Linker;
 
 use super::waits::block_for;
 use super::{guest, imports, try_errno};
+use crate::platform_waits::PlatformWaitGuard;
 use crate::{Guest, InstanceState, WaitKind};
 
 /// The maximum number of buffers in one put, whose list then has 512 KiB.
@@ -102,6 +103,7 @@ async fn get(
     let reader = try_errno!(wait(caller, client.user.open(object)).await);
     let range = try_errno!(reader.clamp(offset, len.into()).map_err(CallError::from));
     let (mut pieces, mut copied) = (reader.read(range), 0);
+    let _exempt = PlatformWaitGuard::storage(caller.data());
     while let Some(piece) = block_for(caller, WaitKind::Data, pieces.next()).await {
         let piece = try_errno!(piece.map_err(CallError::from));
         if copied > 0 {
@@ -138,6 +140,7 @@ async fn wait<T>(
     caller: &mut Guest<'_>,
     operation: impl Future<Output = Result<T, ObjectError>>,
 ) -> Result<T, CallError> {
+    let _exempt = PlatformWaitGuard::storage(caller.data());
     Ok(block_for(caller, WaitKind::Data, operation).await?)
 }
 

@@ -11,11 +11,13 @@ use faasm_state::access::{
 };
 use faasm_types::errno::Errno;
 use faasm_util::coop::yield_now;
+use futures_util::FutureExt;
 use wasmtime::Linker;
 
 use super::state_key::GuestKey;
 use super::state_windows::{get, get_all, release};
 use super::{guest, imports, try_errno, waits};
+use crate::platform_waits::PlatformWaitGuard;
 use crate::{Guest, InstanceState, WaitKind};
 
 /// Flag of `state_get`: fetch changes even if the value is already cached.
@@ -164,6 +166,7 @@ pub async fn block_if_pending<T>(caller: &mut Guest<'_>, future: impl Future<Out
     if let std::task::Poll::Ready(result) = futures_util::poll!(future.as_mut()) {
         return result;
     }
+    let _exempt = PlatformWaitGuard::storage(caller.data());
     waits::block(caller, future).await
 }
 
@@ -174,6 +177,8 @@ pub fn fetch<T>(
     future: impl Future<Output = T>,
 ) -> impl Future<Output = T> {
     caller.data().note_poll();
+    let exempt = PlatformWaitGuard::storage(caller.data());
+    let future = future.inspect(move |_| drop(exempt));
     waits::block_state(caller, move |call| call.activity.classify_fetch(bytes), future)
 }
 

@@ -39,6 +39,7 @@ use super::inspection::symbols::ModuleLines;
 use super::loader::ModuleLoader;
 use super::module::{ReadyModule, shared_memory};
 use super::{Guest, InstanceState};
+use crate::platform_waits::PlatformWaitGuard;
 pub use binding::{BindOptions, bind};
 pub use error::LibraryError;
 pub use symbols::{SymbolScope, calling_library, find, symbol_at};
@@ -286,6 +287,7 @@ pub async fn load(caller: &mut Guest<'_>, bytes: Vec<u8>) -> LibraryResult<usize
         None => {
             let user = caller.data().call.key.user.clone();
             let load = Box::pin(modules.load_library(&user, hash, bytes));
+            let _exempt = PlatformWaitGuard::storage(caller.data());
             match block_for(caller, WaitKind::Data, load).await {
                 Ok(ready) => ready,
                 Err(error) => return Ok(Err(error.into())),

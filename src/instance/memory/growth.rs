@@ -14,6 +14,7 @@ use super::arbiter::MemoryTicket;
 use super::budget::{MemoryAccount, MemoryDenial};
 use super::queue::{MemoryRequest, PeerGroup};
 use crate::host::waits;
+use crate::platform_waits::PlatformWaitGuard;
 use crate::termination::abort_call;
 use crate::{InstanceState, WaitKind};
 
@@ -82,6 +83,7 @@ impl InstanceState {
     async fn acquire_memory(&mut self, request: MemoryRequest) -> Result<(), MemoryDenial> {
         self.memory_account.check_capacity(request.bytes)?;
         let ticket = self.memory_ticket();
+        let _exempt = PlatformWaitGuard::memory(self);
         let share = match self.may_wait_for_memory() {
             true => waits::block_state(self, |_| WaitKind::Memory, ticket.acquire(request)).await,
             false => ticket.try_acquire(request.bytes),

@@ -16,6 +16,7 @@ use crate::files::{FileNamespace, FileSource, InodeRef, InstanceFiles};
 use crate::host::{guest, imports, waits};
 use crate::network::rules::NetworkProtocol;
 use crate::network::socket::GuestSocket;
+use crate::platform_waits::PlatformWaitGuard;
 use crate::{Guest, InstanceState, WaitKind};
 
 /// The bytes of directory entries collected at a time, which bounds host memory and the time
@@ -46,11 +47,11 @@ const MODIFIED_NOW: u32 = 8;
 /// resources, so that the operation and its update of the file offset are atomic for other threads.
 pub async fn wait_io<T>(caller: &mut Guest<'_>, future: impl Future<Output = T>) -> T {
     let mut future = std::pin::pin!(future);
-    match poll!(future.as_mut()) {
-        std::task::Poll::Ready(result) => result,
-        std::task::Poll::Pending if caller.data().thread.is_some() => future.await,
-        std::task::Poll::Pending => waits::block(caller, future).await,
+    if let std::task::Poll::Ready(result) = poll!(future.as_mut()) {
+        return result;
     }
+    let _exempt = PlatformWaitGuard::storage(caller.data());
+    if caller.data().thread.is_some() { future.await } else { waits::block(caller, future).await }
 }
 
 /// Like [`wait_io`], for data that the call needs before it can compute. It keeps its core.
