@@ -210,6 +210,20 @@ groups:
           summary: "Actors on {{ $labels.instance }} failed to store their state, or to handle alarms or one-way messages."
           runbook: docs/operations/runbooks.md#faasmactorerrors
 
+      - alert: FaasmActorDeadLetters
+        expr: increase(faasm_actor_dead_letters_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "One-way messages or alarms on {{ $labels.instance }} have failed for good; see faasm actors failed."
+          runbook: docs/operations/runbooks.md#faasmactordeadletters
+
+      - alert: FaasmActorDeadLettersLost
+        expr: increase(faasm_actor_lost_dead_letters_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Actors on {{ $labels.instance }} have dropped dead letters, or were deleted with some."
+          runbook: docs/operations/runbooks.md#faasmactordeadletterslost
+
       - alert: FaasmActorMessagesQueued
         expr: faasm_actor_queued_messages > 500
         for: 15m

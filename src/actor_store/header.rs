@@ -1,11 +1,14 @@
 //! The start of an actor's value: a format byte, the length of an archive, the archive, and zeros
-//! up to a fixed size, so that it can be overwritten in place.
+//! up to a fixed size, so that it can be overwritten in place. The extended format has a second
+//! length and archive before the zeros.
 
-use faasm_wire::actors::{ActorHeader, ActorMode};
+use faasm_wire::actors::{ActorHeader, ActorMode, HeaderExtension};
 use faasm_wire::function::FunctionEntry;
 use rkyv::{Archive, Deserialize, Serialize};
 
 const FORMAT_VERSION: u8 = 1;
+/// Release 0.4 cannot read this format, so only a header that needs it has it.
+const EXTENDED_FORMAT_VERSION: u8 = 2;
 /// Leaves most of the value's first chunk for the records of a small actor.
 pub const HEADER_BYTES: usize = 512;
 
@@ -77,6 +80,12 @@ pub struct StoredHeader {
     pub wrapped_key: Option<String>,
 }
 
+/// The second archive of the extended format.
+#[derive(Archive, Serialize, Deserialize, PartialEq, Default)]
+struct StoredExtension {
+    directory: HeaderExtension,
+}
+
 impl StoredHeader {
     /// The header of an actor without records.
     pub fn new(directory: ActorHeader, code: PinnedCode) -> Self {
@@ -85,9 +94,17 @@ impl StoredHeader {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let archive = faasm_wire::encode(self);
-        let len = (archive.len() as u16).to_le_bytes();
-        let mut bytes = [&[FORMAT_VERSION][..], &len, &archive].concat();
+        let extension = StoredExtension { directory: self.directory.extension };
+        let mut archives = vec![faasm_wire::encode(self)];
+        let mut bytes = vec![FORMAT_VERSION];
+        if extension != StoredExtension::default() {
+            archives.push(faasm_wire::encode(&extension));
+            bytes[0] = EXTENDED_FORMAT_VERSION;
+        }
+        for archive in archives {
+            bytes.extend((archive.len() as u16).to_le_bytes());
+            bytes.extend_from_slice(&archive);
+        }
         assert!(bytes.len() <= HEADER_BYTES, "all fields of a header have a fixed size");
         bytes.resize(HEADER_BYTES, 0);
         bytes
@@ -95,10 +112,18 @@ impl StoredHeader {
 
     /// Decodes the start of a value.
     pub fn decode(value: &[u8]) -> Option<Self> {
-        let [FORMAT_VERSION, low, high, rest @ ..] = value.get(..HEADER_BYTES)? else {
-            return None;
+        let (format, mut rest) = value.get(..HEADER_BYTES)?.split_first()?;
+        let mut next_archive = || {
+            let len = u16::from_le_bytes(*rest.split_off(..size_of::<u16>())?.first_chunk()?);
+            rest.split_off(..usize::from(len))
         };
-        let archive = rest.get(..usize::from(u16::from_le_bytes([*low, *high])))?;
-        faasm_wire::decode("actor header", archive).ok()
+        let mut header: Self = faasm_wire::decode("actor header", next_archive()?).ok()?;
+        let extension: StoredExtension = match *format {
+            FORMAT_VERSION => StoredExtension::default(),
+            EXTENDED_FORMAT_VERSION => faasm_wire::decode("actor header", next_archive()?).ok()?,
+            _ => return None,
+        };
+        header.directory.extension = extension.directory;
+        Some(header)
     }
 }

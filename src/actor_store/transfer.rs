@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use faasm_cipher::CipherKey;
-use faasm_wire::actors::{ActorHeader, ActorId, ActorMode, ActorReservation};
+use faasm_wire::actors::{ActorHeader, ActorId, ActorMode, ActorReservation, HeaderExtension};
 use faasm_wire::function::FunctionEntry;
 use faasm_wire::state::WriteCondition;
 use serde::{Deserialize, Serialize};
@@ -30,6 +30,12 @@ pub struct ActorManifest {
     code: PinnedCode,
     first_version: u64,
     layout: RecordLayout,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    dead_letters: u32,
+}
+
+fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
 
 impl ActorManifest {
@@ -80,8 +86,16 @@ impl ActorStore {
         // No `..`: a new field has to say whether a backup keeps it.
         let StoredHeader { directory, code, first_version, layout, upgrade: _, wrapped_key: _ } =
             *actor.header;
-        let ActorHeader { creation, generation, wake_ms, reservation, owner: _, claim: _ } =
-            directory;
+        let ActorHeader {
+            creation,
+            generation,
+            wake_ms,
+            reservation,
+            extension,
+            owner: _,
+            claim: _,
+        } = directory;
+        let HeaderExtension { dead_letters } = extension;
         let ActorReservation { cpus: millicores, memory: reserve_memory } = reservation;
         let size = actor.record_bytes();
         let manifest = ActorManifest {
@@ -94,6 +108,7 @@ impl ActorStore {
             code,
             first_version,
             layout,
+            dead_letters,
         };
         let key = self.key(&actor.id, &actor.header).await?;
         Ok(ActorExport { manifest, key, records: StoredFragments::new(self, actor) })
@@ -113,8 +128,16 @@ impl ActorStore {
         }
         let reservation =
             ActorReservation { cpus: manifest.millicores, memory: manifest.reserve_memory };
-        let directory =
-            ActorHeader { owner: None, claim: 0, creation, generation, wake_ms, reservation };
+        let extension = HeaderExtension { dead_letters: manifest.dead_letters };
+        let directory = ActorHeader {
+            owner: None,
+            claim: 0,
+            creation,
+            generation,
+            wake_ms,
+            reservation,
+            extension,
+        };
         let mut header =
             StoredHeader { first_version, layout, ..StoredHeader::new(directory, code) };
         if let Some(key) = key {

@@ -85,6 +85,8 @@ pub enum ActivationEvent {
     AwaitsCommit,
     /// The messages that the turn has received and not replied to fail.
     TurnEnded(TurnChanges),
+    /// Precedes `Failed` if the turn was handling the alarm, whose input only the instance knows.
+    AlarmInput(Bytes),
     /// The started instance is gone. The messages that it was handling get this outcome.
     Failed(ActorReply),
     /// The started instance is gone because of its node, so a durable turn runs again elsewhere.
@@ -130,7 +132,17 @@ pub enum ActorEffect {
         operation: &'static str,
         error: CallError,
     },
+    DeadLetters(ActorId, DeadLetterEvent),
     Activation(CallId, ActivationEffect),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DeadLetterEvent {
+    Added,
+    /// The oldest one has made space for another.
+    Dropped,
+    /// This many were deleted with their actor.
+    Deleted(u32),
 }
 
 /// An activation has at most one `Read`, `Write` or `Start` in flight, and independently of

@@ -18,6 +18,7 @@ pub(crate) fn entry_size(entry: &JournalEntry) -> usize {
         JournalEntry::Reply { output: bytes, .. } | JournalEntry::Post { input: bytes, .. } => {
             bytes.len()
         }
+        JournalEntry::Failed(mail) => mail.input.len() + mail.error.detail.len(),
         _ => 0,
     };
     size_of::<JournalEntry>() + payload

@@ -11,6 +11,7 @@
 //! | `routing/` | the sender's side: locating actors, ordering and resending |
 //! | `activation/` | the owner's side: claims, the mailbox, turns, commits and hibernation |
 //! | `journal_records`, `retained` | the encoding of journals, and their replies on disk |
+//! | `retry_policy` | when failed mail runs again |
 //! | `usage` | each user's share of the memory |
 //! | `deadlock` | finding cycles of waiting calls |
 //! | [`runtime`] | the handle, and the shell that performs the effects |
@@ -22,6 +23,7 @@ mod journal_records;
 mod message;
 mod node;
 mod retained;
+mod retry_policy;
 mod routing;
 pub mod runtime;
 #[cfg(test)]
@@ -32,9 +34,10 @@ mod tests;
 mod usage;
 mod view;
 
+pub use self::activation::StoredBacklog;
 pub use self::event::{
-    ActivationEffect, ActivationEvent, ActorEffect, ActorEvent, ActorWrite, EvictionScope,
-    StopReason, StoredChange, WriteFailure, WriteReceipt,
+    ActivationEffect, ActivationEvent, ActorEffect, ActorEvent, ActorWrite, DeadLetterEvent,
+    EvictionScope, StopReason, StoredChange, WriteFailure, WriteReceipt,
 };
 pub use self::journal_records::JournalCheckpoint;
 pub use self::message::{
@@ -43,4 +46,5 @@ pub use self::message::{
 };
 pub use self::node::ActorNode;
 pub use self::retained::{ReplyFile, SpilledOutput};
+pub use self::retry_policy::RetryPolicy;
 pub use self::view::{ActorLimits, ClusterContext, PROBE_DELAY, TICK};

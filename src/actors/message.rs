@@ -40,6 +40,20 @@ pub enum Mail {
     },
     /// The alarm is due, and is now cleared. It needs no reply.
     Alarm,
+    /// A one-way message that has failed before. It needs no reply.
+    Retry {
+        context: MessageContext,
+        input: Bytes,
+    },
+}
+
+/// The input or the output of a message about failed mail.
+pub(crate) fn encode_numbers(numbers: &[u64]) -> Bytes {
+    numbers.iter().flat_map(|number| number.to_le_bytes()).collect()
+}
+
+pub(crate) fn decode_numbers(bytes: &[u8]) -> Vec<u64> {
+    bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect()
 }
 
 /// The outcome of a message. The reply to a duplicate has neither log nor times.
@@ -92,6 +106,8 @@ pub struct OutboxCapacity {
     pub bytes: usize,
     /// The same for the node's memory, of which each message takes some beyond its input.
     pub memory: usize,
+    /// Whether it could keep no further message that fails.
+    pub has_too_many_failures: bool,
 }
 
 /// A one-way message of a durable actor.

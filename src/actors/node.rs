@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use faasm_types::id::{CallId, Name, NodeId};
+use faasm_wire::actors::requests::ActorBacklog;
 use faasm_wire::actors::{ActorId, ActorMessage, MailRejection, MailboxRequest, MailboxResponse};
 
 use crate::activation::{Activation, Purpose};
@@ -91,8 +92,14 @@ impl ActorNode {
         self.activations.get(&activation).is_some_and(|it| it.is_committed())
     }
 
-    pub fn outbox_capacity(&self, activation: CallId) -> OutboxCapacity {
-        self.activations.get(&activation).map(|it| it.outbox_capacity()).unwrap_or_default()
+    pub fn outbox_capacity(&self, activation: CallId, view: &dyn ClusterContext) -> OutboxCapacity {
+        let step = Step::new(self.me, self.limits, view);
+        self.activations.get(&activation).map(|it| it.outbox_capacity(&step)).unwrap_or_default()
+    }
+
+    /// `None` unless the actor has started on this node.
+    pub fn backlog(&self, actor: &ActorId) -> Option<ActorBacklog> {
+        self.activations[self.by_actor.get(actor)?].backlog()
     }
 
     /// The approximate memory that all activations hold outside their instances, in bytes.
@@ -133,8 +140,8 @@ impl ActorNode {
             match event {
                 LocalEvent::Message(message, body) => self.on_message(self.me, message, body, step),
                 LocalEvent::Post(from, id, post) => self.router.post(from, id, post, step),
-                LocalEvent::Posted(id, number, result) => {
-                    self.update(id, step, |it, step| it.on_posted(number, result, step));
+                LocalEvent::Posted(id, number, outcome) => {
+                    self.update(id, step, |it, step| it.on_posted(number, outcome, step));
                 }
                 LocalEvent::Withdraw(actor, sender) => self.router.withdraw(&actor, sender),
             }

@@ -17,9 +17,15 @@ pub(crate) enum LocalEvent {
     /// Sends a committed message of an activation's outbox.
     Post(CallId, MessageId, ActorPost),
     /// The message with this number in an activation's outbox has completed.
-    Posted(CallId, u64, Result<u8, CallError>),
+    Posted(CallId, u64, PostOutcome),
     /// Stops sending an outbox's messages to this actor. The next activation resumes that.
     Withdraw(ActorId, SenderId),
+}
+
+pub(crate) struct PostOutcome {
+    pub result: Result<u8, CallError>,
+    /// Whether it may have reached an activation of its recipient.
+    pub may_have_run: bool,
 }
 
 pub(crate) struct Step<'a> {

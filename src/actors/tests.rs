@@ -17,8 +17,8 @@ use crate::ActorEffect::{Activation, Complete};
 use crate::sim::spill::{records_of, reply_read, spilled};
 use crate::{
     ActivationEvent, ActorEffect, ActorEvent, ActorLimits, ActorNode, ActorReply, ActorWrite,
-    ClusterContext, EvictionScope, Mail, MessageWaiter, OutgoingMessage, StoredChange, TurnChanges,
-    WriteFailure, WriteReceipt,
+    ClusterContext, EvictionScope, Mail, MessageWaiter, OutgoingMessage, RetryPolicy, StoredChange,
+    TurnChanges, WriteFailure, WriteReceipt,
 };
 
 const ME: NodeId = NodeId(1);
@@ -54,6 +54,14 @@ impl ClusterContext for FixedView {
 
     fn session_is_over(&self, session: SessionId) -> bool {
         session.node != ME
+    }
+
+    fn is_finalized(&self) -> bool {
+        true
+    }
+
+    fn retry_policy(&self, _: &FunctionKey) -> RetryPolicy {
+        RetryPolicy::default()
     }
 
     fn is_draining(&self) -> bool {
@@ -435,9 +443,9 @@ fn a_shortage_of_descriptors_spares_volatile_actors() {
 #[test]
 fn an_outbox_stays_small_while_its_user_lacks_memory() {
     let mut it = Fixture::started(ActorMode::Durable);
-    let ample = it.node.outbox_capacity(ID);
+    let ample = it.node.outbox_capacity(ID, &it.view);
     assert!(ample.memory > ample.bytes);
     it.view.memory_capacity = 0;
     it.handle(ActorEvent::Tick);
-    assert_eq!(it.node.outbox_capacity(ID).memory, 64 << 10);
+    assert_eq!(it.node.outbox_capacity(ID, &it.view).memory, 64 << 10);
 }

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use faasm_types::id::{CallId, NodeId};
+use faasm_types::id::{CallId, FunctionKey, NodeId};
 use faasm_util::clock::ExpiryTime;
 use faasm_wire::consensus::SessionId;
+
+use crate::retry_policy::RetryPolicy;
 
 /// The resolution of alarms and retries.
 pub const TICK: Duration = Duration::from_millis(20);
@@ -25,6 +27,10 @@ pub trait ClusterContext {
     fn session(&self) -> Option<SessionId>;
     /// Whether the cluster is known to have ended a session.
     fn session_is_over(&self, session: SessionId) -> bool;
+    /// Whether all nodes understand the messages and the records of protocol version 14.
+    fn is_finalized(&self) -> bool;
+    /// That of the function's current version.
+    fn retry_policy(&self, function: &FunctionKey) -> RetryPolicy;
     /// Whether all actors must leave this node.
     fn is_draining(&self) -> bool;
     /// The bytes that all activations may hold outside their instances now.

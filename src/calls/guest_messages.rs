@@ -10,6 +10,7 @@ use faasm_types::id::{Attempt, CallId, FunctionKey, Name};
 use faasm_util::clock;
 use faasm_wire::actors::{ActorId, ActorKey, ActorMode, ActorTarget, MessageKind};
 use faasm_wire::calls::CallEntry;
+use faasm_wire::protocol::PROTOCOL_0_5;
 
 use super::MAX_DEADLINE;
 use super::accounts::CallPermit;
@@ -64,6 +65,12 @@ impl GuestHost {
             }
             let to = ActorId { function: spec.key.clone(), key: target.key.clone() };
             return activation.post(to, spec.input.clone());
+        }
+        if let CallRole::Message(message) = &mut spec.role
+            && message.target.kind == MessageKind::Call
+            && self.calls.node.consensus.cluster_version().allows(PROTOCOL_0_5)
+        {
+            message.target.kind = MessageKind::OneWay;
         }
         let (trace, caller_span) = self.live.trace_context();
         let tree = TreeSpec::of_root(spec.call, self.calls.node.me, MAX_DEADLINE, trace);

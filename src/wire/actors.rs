@@ -1,6 +1,8 @@
 //! Actors: their names, their stored header, and the messages between a sender's node and an
-//! actor's owner. All of it requires protocol version 13.
+//! actor's owner. All of it requires protocol version 13, or 14 where that is stated.
 
+pub mod failures;
+pub mod requests;
 pub mod transport;
 
 use std::fmt;
@@ -11,6 +13,7 @@ use faasm_types::errno::CallError;
 use faasm_types::id::{CallId, FunctionKey, IdError, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
 
+use self::failures::FailedMail;
 use crate::calls::CallTimes;
 use crate::consensus::SessionId;
 
@@ -163,6 +166,15 @@ pub struct ActorHeader {
     /// When a [`MessageKind::Wake`] is scheduled, in milliseconds since 1970.
     pub wake_ms: Option<u64>,
     pub reservation: ActorReservation,
+    /// The store archives this separately, and only if it differs from the default.
+    #[rkyv(with = rkyv::with::Skip)]
+    pub extension: HeaderExtension,
+}
+
+/// The fields of a header that require protocol version 14.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct HeaderExtension {
+    pub dead_letters: u32,
 }
 
 /// The recipient of a call that is a message, within the call's function.
@@ -232,6 +244,20 @@ pub enum MessageKind {
     Upgrade,
     /// Activates an actor that has an alarm or an outbox. The field is [`ActorHeader::wake_ms`].
     Wake(u64),
+    /// Like `Call`, but nobody awaits it, so a durable actor keeps it if it fails. This and the
+    /// following kinds require protocol version 14.
+    OneWay,
+    /// Retries failed mail. The input has its numbers, as little-endian `u64`, or is empty for all
+    /// dead letters. The output is the count, in the same form.
+    RetryFailed,
+    /// Deletes failed mail, with the same input and output.
+    DiscardFailed,
+}
+
+impl MessageKind {
+    pub fn runs_handler(self) -> bool {
+        matches!(self, Self::Call | Self::OneWay)
+    }
 }
 
 /// A source of messages that are ordered among themselves. The ids are random.
@@ -410,4 +436,10 @@ pub enum JournalEntry {
     Posted(u64),
     /// The actor is deleted as soon as its outbox is empty.
     Deleting,
+    /// Adds or replaces failed mail. This and the following entries require protocol version 14.
+    Failed(Box<FailedMail>),
+    /// The failed mail with this number was applied or discarded.
+    Resolved(u64),
+    /// The number of dead letters that have been dropped so far.
+    Dropped(u64),
 }

@@ -325,6 +325,10 @@ tests:
         values: 0x20 1x10
       - series: faasm_actor_queued_messages{job="a", instance="1"}
         values: 1024x5 0x5 1024x20
+      - series: faasm_actor_dead_letters_total{job="a", instance="1"}
+        values: 0x20 1x10
+      - series: faasm_actor_lost_dead_letters_total{job="a", instance="1"}
+        values: 0x20 1x10
     promql_expr_test:
       - eval_time: 16m
         expr: sum without (alertstate) (ALERTS{alertstate="firing"})
@@ -333,6 +337,8 @@ tests:
         expr: sum without (alertstate) (ALERTS{alertstate="firing"})
         exp_samples:
           - {value: 1, labels: '{alertname="FaasmActorErrors", severity="warning", instance="1", job="a"}'}
+          - {value: 1, labels: '{alertname="FaasmActorDeadLetters", severity="warning", instance="1", job="a"}'}
+          - {value: 1, labels: '{alertname="FaasmActorDeadLettersLost", severity="warning", instance="1", job="a"}'}
           - {value: 1, labels: '{alertname="FaasmActorMessagesQueued", severity="warning", instance="1", job="a"}'}
 
   - name: Rejected tokens and lost audit events

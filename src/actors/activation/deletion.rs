@@ -27,7 +27,7 @@ impl Activation {
         let next = self.mailbox.peek().map(|next| next.id.sender);
         if !self.is_durable() {
             self.write_last(StopReason::Deleted, StoredChange::Delete, step);
-        } else if matches!(next, Some(SenderId::Outbox(_))) {
+        } else if matches!(next, Some(SenderId::Outbox(_))) || self.has_messages_to_retry() {
             // A one-way message must not fail, and the outbox may be waiting for it. It would create
             // the actor again, so that happens at once, and the new actor inherits the outbox.
             let change = self.discard_variables();
@@ -38,7 +38,15 @@ impl Activation {
         self.operation.is_some()
     }
 
+    fn has_messages_to_retry(&mut self) -> bool {
+        // The deletion clears the alarm.
+        self.journal.failures.on_alarm_changed();
+        self.journal.failures.retry_count() > 0
+    }
+
     pub(super) fn write_marker(&mut self, step: &mut Step) {
+        self.discard_dead_letters(step);
+        self.header.extension.dead_letters = 0;
         let wake_ms = Some(step.view.wall_ms() + MARKER_RETENTION_MS + MAX_SKEW_MS);
         let generation = DELETED_GENERATION;
         let header = ActorHeader { owner: None, generation, wake_ms, ..self.header };
@@ -50,7 +58,8 @@ impl Activation {
     }
 
     fn discard_variables(&mut self) -> StoredChange {
-        (self.journal.alarm, self.journal.is_deleting) = (None, false);
+        self.journal.set_alarm(None);
+        self.journal.is_deleting = false;
         StoredChange::Reset { journal: self.journal.checkpoint() }
     }
 }

@@ -1,11 +1,15 @@
-//! The part of an actor's state that is not in its memory: its senders, its alarm and its outbox.
+//! The part of an actor's state that is not in its memory: its senders, its alarm, its outbox and
+//! its failed mail.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use faasm_wire::MalformedMessage;
+use faasm_wire::actors::failures::{FailedMail, MailOrigin};
+use faasm_wire::actors::requests::ActorBacklog;
 use faasm_wire::actors::{InvalidActor, JournalEntry, MessageId};
 
+use super::failure_table::FailureTable;
 use super::senders::SenderTable;
 use crate::journal_records::JournalCheckpoint;
 use crate::message::{ActorPost, POST_OVERHEAD};
@@ -15,7 +19,7 @@ const MAX_POSTS: usize = 1 << 14;
 const MAX_POST_BYTES: usize = 64 << 20;
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum DamagedJournal {
+pub(crate) enum DamagedJournal {
     #[error(transparent)]
     Record(#[from] MalformedMessage),
     #[error(transparent)]
@@ -26,8 +30,9 @@ pub(super) enum DamagedJournal {
 #[derive(Default)]
 pub(super) struct Journal {
     pub senders: SenderTable,
+    pub failures: FailureTable,
     /// In milliseconds since 1970.
-    pub alarm: Option<u64>,
+    alarm: Option<u64>,
     pub is_deleting: bool,
     outbox: BTreeMap<u64, ActorPost>,
     outbox_bytes: usize,
@@ -53,7 +58,7 @@ impl Journal {
             JournalEntry::Reply { id, result, output } => {
                 self.senders.retain(id, result, output.into());
             }
-            JournalEntry::Alarm(alarm) => self.alarm = alarm,
+            JournalEntry::Alarm(alarm) => self.set_alarm(alarm),
             JournalEntry::Post { number, to, trace, input } => {
                 self.insert_post(number, ActorPost { to: to.parse()?, trace, input: input.into() });
             }
@@ -62,6 +67,14 @@ impl Journal {
                 self.remove_post(number);
             }
             JournalEntry::Deleting => self.is_deleting = true,
+            JournalEntry::Failed(mail) => {
+                if let MailOrigin::Undelivered { to, .. } = &mail.origin {
+                    to.parse()?;
+                }
+                self.failures.insert(*mail);
+            }
+            JournalEntry::Resolved(number) => _ = self.failures.remove(number),
+            JournalEntry::Dropped(count) => self.failures.dropped = count,
         }
         Ok(())
     }
@@ -74,14 +87,41 @@ impl Journal {
         let posts = self.outbox.iter().map(|(number, post)| post_entry(*number, post));
         let deleting = self.is_deleting.then_some(JournalEntry::Deleting);
         let entries = entries.chain(posts).chain(deleting).chain(self.senders.entries());
-        JournalCheckpoint::new(entries, self.senders.replies())
+        JournalCheckpoint::new(entries.chain(self.failures.entries()), self.senders.replies())
     }
 
     /// When the actor must next be active, in milliseconds since 1970.
     pub fn due_ms(&self) -> Option<u64> {
-        match self.is_deleting || !self.outbox.is_empty() {
-            true => Some(0),
-            false => self.alarm,
+        if self.is_deleting || !self.outbox.is_empty() {
+            return Some(0);
+        }
+        let retry_ms = self.failures.next_retry().map(|(at_ms, _)| at_ms);
+        self.alarm.into_iter().chain(retry_ms).min()
+    }
+
+    pub fn alarm(&self) -> Option<u64> {
+        self.alarm
+    }
+
+    pub fn set_alarm(&mut self, alarm: Option<u64>) {
+        self.alarm = alarm;
+        self.failures.on_alarm_changed();
+    }
+
+    /// The approximate memory of the journal, in bytes.
+    pub fn memory(&self) -> usize {
+        self.senders.memory() + self.outbox_memory() + self.failures.memory()
+    }
+
+    /// What the actor has yet to do, apart from its mailbox.
+    pub fn backlog(&self) -> ActorBacklog {
+        ActorBacklog {
+            alarm_ms: self.alarm,
+            mailbox: 0,
+            outbox: self.outbox.len() as u64,
+            retrying: self.failures.retry_count() as u64,
+            dead_letters: self.failures.dead_letter_count() as u64,
+            dropped: self.failures.dropped,
         }
     }
 
@@ -115,6 +155,21 @@ impl Journal {
 
     pub fn remove_post(&mut self, number: u64) -> Option<ActorPost> {
         self.outbox.remove(&number).inspect(|post| self.outbox_bytes -= post.input.len())
+    }
+}
+
+/// What the stored journal of an actor says that it has yet to do.
+#[derive(Default)]
+pub struct StoredBacklog {
+    pub counts: ActorBacklog,
+    /// Oldest first.
+    pub failed: Vec<FailedMail>,
+}
+
+impl StoredBacklog {
+    pub(crate) fn replay(records: Vec<Bytes>) -> Result<Self, DamagedJournal> {
+        let journal = Journal::replay(records)?;
+        Ok(Self { counts: journal.backlog(), failed: journal.failures.into_mail() })
     }
 }
 

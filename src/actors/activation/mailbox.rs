@@ -26,6 +26,15 @@ pub(crate) enum MailProgress {
     Handled,
 }
 
+/// One attempt of a sender to have a message admitted.
+pub(super) struct Delivery {
+    pub from: NodeId,
+    pub envelope: MessageEnvelope,
+    pub input: Bytes,
+    /// Whether the activation cannot take such a message now.
+    pub must_wait: bool,
+}
+
 struct AdmittedMessage {
     envelope: MessageEnvelope,
     /// `None` once it has left the queue.
@@ -62,6 +71,11 @@ impl Mailbox {
         self.admitted.is_empty()
     }
 
+    /// The number of messages that are queued or running, or wait for their commit.
+    pub fn len(&self) -> usize {
+        self.admitted.len()
+    }
+
     pub fn queued_count(&self) -> usize {
         self.queue.len()
     }
@@ -75,13 +89,8 @@ impl Mailbox {
     }
 
     /// Returns whether the message was handled earlier, in which case the caller must answer it.
-    pub fn deliver(
-        &mut self,
-        from: NodeId,
-        (envelope, input): (MessageEnvelope, Bytes),
-        senders: &SenderTable,
-        step: &mut Step,
-    ) -> bool {
+    pub fn deliver(&mut self, delivery: Delivery, senders: &SenderTable, step: &mut Step) -> bool {
+        let Delivery { from, envelope, input, must_wait } = delivery;
         let id @ MessageId { sender, number } = envelope.id;
         if let Some(original) = self.admitted.get_mut(&id) {
             original.reply_to = from;
@@ -116,6 +125,7 @@ impl Mailbox {
             || self.queued_bytes >= share(MAX_QUEUED_BYTES)
             || !senders.has_capacity_for(sender)
             || must_wait_for_memory
+            || must_wait
         {
             MailRejection::Full
         } else {

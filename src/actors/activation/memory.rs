@@ -27,7 +27,7 @@ impl Activation {
         if self.is_stopped() {
             return 0;
         }
-        let journal = self.journal.senders.memory() + self.journal.outbox_memory();
+        let journal = self.journal.memory();
         (journal + self.batch.entry_bytes + self.committing_bytes()) as u64
     }
 
@@ -54,10 +54,15 @@ impl Activation {
         self.allowance.is_exhausted() && self.is_freeing_memory()
     }
 
-    pub fn outbox_capacity(&self) -> OutboxCapacity {
+    pub fn outbox_capacity(&self, step: &Step) -> OutboxCapacity {
         let (messages, bytes) = self.journal.outbox_capacity();
         let assured = ASSURED_OUTBOX_BYTES.saturating_sub(self.journal.outbox_memory());
-        OutboxCapacity { messages, bytes, memory: assured.max(self.allowance.headroom as usize) }
+        OutboxCapacity {
+            messages,
+            bytes,
+            memory: assured.max(self.allowance.headroom as usize),
+            has_too_many_failures: self.is_blocked_by_failures(step),
+        }
     }
 
     pub(super) fn spill_if_needed(&mut self, step: &mut Step) {

@@ -8,12 +8,15 @@
 //! | `mailbox`, `senders` | which messages are admitted |
 //! | `turns` | what the instance handles next |
 //! | `writes`, `journal` | what is stored, and when replies leave |
+//! | `failures`, `failure_table` | what becomes of one-way messages and alarms that fail |
 //! | `duplicates` | what a repeated message gets |
 //! | `memory` | when replies are spilled, and what waits for memory |
 //! | `deletion` | what remains of an actor that deletes itself |
 
 mod deletion;
 mod duplicates;
+mod failure_table;
+mod failures;
 mod journal;
 mod mailbox;
 mod memory;
@@ -27,6 +30,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
+use faasm_wire::actors::requests::ActorBacklog;
 use faasm_wire::actors::{
     ActorHeader, ActorId, ActorMode, ActorReservation, MailboxRequest, MailboxResponse, MessageId,
     OpenOutcome, SenderId,
@@ -34,8 +38,9 @@ use faasm_wire::actors::{
 
 use self::duplicates::PendingDuplicate;
 use self::journal::Journal;
+pub use self::journal::StoredBacklog;
 pub(crate) use self::mailbox::MailProgress;
-use self::mailbox::Mailbox;
+use self::mailbox::{Delivery, Mailbox};
 use self::senders::SpillSelection;
 use self::turns::Turn;
 use self::writes::{Batch, PendingWrite, WAKE_DELAY_MS};
@@ -93,11 +98,13 @@ pub(crate) struct Activation {
 
     mailbox: Mailbox,
     journal: Journal,
+    /// Whether `journal` has been read from the store.
+    has_journal: bool,
     turn: Option<Turn>,
     /// A change of the alarm that the journal does not have yet.
     new_alarm: Option<Option<u64>>,
-    /// An alarm and the mailbox take turns, so that neither starves.
-    alarm_was_last: bool,
+    /// The alarm and retries take turns with the mailbox, so that neither starves.
+    own_mail_was_last: bool,
     /// What the next commit of a durable actor contains.
     batch: Batch,
     /// The time until which a backlog delays it.
@@ -137,9 +144,10 @@ impl Activation {
             routes: BTreeSet::new(),
             mailbox: Mailbox::new(id),
             journal: Journal::default(),
+            has_journal: false,
             turn: None,
             new_alarm: None,
-            alarm_was_last: false,
+            own_mail_was_last: false,
             batch: Batch::default(),
             next_commit_ms: 0,
             is_dirty: false,
@@ -166,6 +174,11 @@ impl Activation {
 
     pub fn queued_count(&self) -> usize {
         self.mailbox.queued_count()
+    }
+
+    pub fn backlog(&self) -> Option<ActorBacklog> {
+        let mailbox = self.mailbox.len() as u64;
+        self.has_journal.then(|| ActorBacklog { mailbox, ..self.journal.backlog() })
     }
 
     pub fn progress(&self, id: MessageId) -> MailProgress {
@@ -214,6 +227,7 @@ impl Activation {
             ActivationEvent::SetAlarm(alarm) => self.new_alarm = Some(alarm),
             ActivationEvent::AwaitsCommit => self.next_commit_ms = 0,
             ActivationEvent::TurnEnded(changes) => self.on_turn_ended(changes, step),
+            ActivationEvent::AlarmInput(input) => self.on_alarm_input(input),
             ActivationEvent::Failed(outcome) => self.on_instance_lost(Some(outcome), step),
             ActivationEvent::Interrupted => self.on_instance_lost(None, step),
         }
@@ -226,16 +240,17 @@ impl Activation {
         body: Bytes,
         step: &mut Step,
     ) {
-        let senders = &mut self.journal.senders;
         match request {
             MailboxRequest::Deliver(envelope) => {
-                senders.acknowledge(envelope.id.sender, envelope.ack);
-                if self.mailbox.deliver(from, (envelope, body), senders, step) {
+                self.journal.senders.acknowledge(envelope.id.sender, envelope.ack);
+                let must_wait = self.must_wait_for_failures(&envelope, step);
+                let delivery = Delivery { from, envelope, input: body, must_wait };
+                if self.mailbox.deliver(delivery, &self.journal.senders, step) {
                     self.answer_duplicate(from, envelope.id, step);
                 }
             }
             MailboxRequest::Poll { sender, ack, numbers } => {
-                senders.acknowledge(sender, ack);
+                self.journal.senders.acknowledge(sender, ack);
                 if !numbers.is_empty() {
                     self.mailbox.report_status(from, sender, &numbers, step);
                 }

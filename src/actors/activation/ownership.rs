@@ -201,6 +201,7 @@ impl Activation {
         match records.and_then(|records| Journal::replay(records).map_err(damaged)) {
             Ok(journal) => {
                 (self.journal, self.phase, self.used_ms) = (journal, Phase::Serving, step.now_ms);
+                self.has_journal = true;
                 self.send_posts(self.journal.outbox().keys().copied(), step);
             }
             Err(error) => {

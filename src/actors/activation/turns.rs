@@ -2,11 +2,13 @@
 
 use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
+use faasm_wire::actors::failures::MailOrigin;
 use faasm_wire::actors::{JournalEntry, MessageEnvelope, MessageId, MessageKind, SenderId};
 
+use super::failures::{UnawaitedMail, one_way_origin};
 use super::{Activation, Phase};
 use crate::event::{ActivationEffect, StopReason};
-use crate::message::{ActorReply, Mail, TurnChanges};
+use crate::message::{ActorPost, ActorReply, Mail, TurnChanges};
 use crate::step::Step;
 
 /// How long a call waits for an actor to finish deleting itself. It then fails, because the actor's
@@ -29,6 +31,8 @@ pub(super) struct Turn {
     resume_ms: Option<u64>,
     /// A durable actor's reply, which a trap later in the turn discards.
     reply: Option<(MessageId, ActorReply)>,
+    /// What a durable actor keeps if the turn fails.
+    unawaited: Option<UnawaitedMail>,
 }
 
 impl Activation {
@@ -67,11 +71,13 @@ impl Activation {
     }
 
     fn is_alarm_due(&self, step: &Step) -> bool {
-        self.journal.alarm.is_some_and(|at_ms| at_ms <= step.view.confirmed_time().now_ms)
+        self.journal.alarm().is_some_and(|at_ms| at_ms <= step.view.confirmed_time().now_ms)
     }
 
     fn has_mail(&self, step: &Step) -> bool {
-        (self.mailbox.queued_count() > 0 || self.is_alarm_due(step))
+        (self.mailbox.queued_count() > 0
+            || self.is_alarm_due(step)
+            || self.due_retry(step).is_some())
             && self.may_handle_mail()
             && !self.must_yield(step)
             && !self.waits_for_memory()
@@ -83,9 +89,15 @@ impl Activation {
             return;
         }
         self.apply_new_alarm();
-        while let Some(reply) = self.mailbox.peek().and_then(|it| self.automatic_reply(it, step))
-            && let Some((envelope, _)) = self.mailbox.pop()
-        {
+        while let Some(next) = self.mailbox.peek() {
+            let reply = self.automatic_reply(next, step);
+            let changes_failed =
+                matches!(next.kind, MessageKind::RetryFailed | MessageKind::DiscardFailed);
+            if reply.is_none() && !changes_failed {
+                return;
+            }
+            let (envelope, input) = self.mailbox.pop().expect("a message is queued");
+            let reply = reply.unwrap_or_else(|| self.change_failed(envelope.kind, &input, step));
             self.header.wake_ms.take_if(|at_ms| envelope.kind == MessageKind::Wake(*at_ms));
             self.finish(envelope.id, reply, step);
         }
@@ -134,19 +146,44 @@ impl Activation {
             (turn.is_waiting, turn.was_told_to_yield) = (is_volatile, must_yield);
             return None;
         }
-        let is_message_next = self.alarm_was_last && self.mailbox.queued_count() > 0;
-        let is_alarm = !is_message_next && self.is_alarm_due(step);
+        self.turn.as_ref()?;
+        let (mail, unawaited) = self.take_mail(step);
+        let is_new_alarm =
+            mail == Mail::Alarm && !matches!(unawaited, Some(UnawaitedMail::Retry(_)));
+        let is_durable = self.is_durable();
         let turn = self.turn.as_mut()?;
         turn.has_received = true;
-        turn.has_received_alarm |= is_alarm;
+        turn.has_received_alarm |= is_new_alarm;
+        turn.unawaited = unawaited.filter(|_| is_durable);
         self.is_unused_successor = false;
-        (self.alarm_was_last, self.is_dirty) = (is_alarm, !self.is_durable());
-        if is_alarm {
+        self.is_dirty = !is_durable;
+        self.own_mail_was_last = !matches!(mail, Mail::Message { .. });
+        if is_new_alarm {
             self.new_alarm = Some(None);
-            return Some(Mail::Alarm);
         }
-        let (MessageEnvelope { id, context, .. }, input) = self.mailbox.pop()?;
-        Some(Mail::Message { id, context, input })
+        Some(mail)
+    }
+
+    fn take_mail(&mut self, step: &Step) -> (Mail, Option<UnawaitedMail>) {
+        if !self.own_mail_was_last || self.mailbox.queued_count() == 0 {
+            // Retries are finite, whereas an alarm may always be due.
+            if let Some(number) = self.due_retry(step) {
+                return (self.retried_mail(number, step), Some(UnawaitedMail::Retry(number)));
+            }
+            if self.is_alarm_due(step) {
+                let origin = MailOrigin::Alarm { is_replaced: false };
+                let alarm = UnawaitedMail::New { origin, trace: self.id.0, input: Bytes::new() };
+                return (Mail::Alarm, Some(alarm));
+            }
+        }
+        let (envelope, input) = self.mailbox.pop().expect("the actor has mail");
+        let MessageEnvelope { id, context, .. } = envelope;
+        let unawaited = one_way_origin(&envelope).map(|origin| UnawaitedMail::New {
+            origin,
+            trace: context.trace,
+            input: input.clone(),
+        });
+        (Mail::Message { id, context, input }, unawaited)
     }
 
     pub(super) fn on_replied(&mut self, id: MessageId, reply: ActorReply, step: &mut Step) {
@@ -172,6 +209,9 @@ impl Activation {
             let detail = "the actor ended its turn without replying to the message";
             self.finish(id, ActorReply::error(Errno::Failed, detail), step);
         }
+        if let Some(UnawaitedMail::Retry(number)) = turn.unawaited {
+            self.resolve(number);
+        }
         self.apply_new_alarm();
         self.journal.is_deleting |= changes.delete;
         if !self.is_durable() {
@@ -180,12 +220,23 @@ impl Activation {
         }
         self.batch.add_turn(changes.image);
         for post in changes.posts {
-            let (number, entry) = self.journal.add_post(post, step.view.wall_ms());
-            self.batch.posts.push(number);
-            self.batch.add_entry(entry);
+            self.add_post(post, step);
         }
         if changes.delete {
             self.batch.add_entry(JournalEntry::Deleting);
+        }
+    }
+
+    pub(super) fn add_post(&mut self, post: ActorPost, step: &Step) {
+        let (number, entry) = self.journal.add_post(post, step.view.wall_ms());
+        self.batch.posts.push(number);
+        self.batch.add_entry(entry);
+    }
+
+    pub(super) fn on_alarm_input(&mut self, alarm_input: Bytes) {
+        let mail = self.turn.as_mut().and_then(|turn| turn.unawaited.as_mut());
+        if let Some(UnawaitedMail::New { origin: MailOrigin::Alarm { .. }, input, .. }) = mail {
+            *input = alarm_input;
         }
     }
 
@@ -201,16 +252,29 @@ impl Activation {
         if self.is_durable() && outcome.is_none() {
             return;
         }
-        if let Some(error) = error.filter(|_| self.mailbox.first_running().is_none()) {
-            self.warn(
-                if turn.has_received_alarm { "handle its alarm" } else { "run" },
-                error,
-                step,
-            );
+        let running = self.mailbox.first_running();
+        let kept = turn.unawaited.filter(|_| step.view.is_finalized()).zip(error.clone());
+        // An outbox must not keep the message too. Any other sender records the error.
+        let acknowledged =
+            running.filter(|id| kept.is_some() && matches!(id.sender, SenderId::Outbox(_)));
+        if let Some(error) = error.filter(|_| running == acknowledged) {
+            let operation = match &kept {
+                _ if turn.has_received_alarm => "handle its alarm",
+                Some((UnawaitedMail::New { .. }, _)) => "handle a one-way message",
+                Some((UnawaitedMail::Retry(_), _)) => "retry a message or an alarm",
+                None => "run",
+            };
+            self.warn(operation, error, step);
         }
-        // An alarm that has trapped would trap again.
+        // An alarm that has trapped would trap again at once.
         self.new_alarm = turn.has_received_alarm.then_some(None);
         self.apply_new_alarm();
+        if let Some((mail, error)) = kept {
+            self.keep_failed(mail, error, step);
+        }
+        if let Some(id) = acknowledged {
+            self.finish(id, ActorReply::new(Ok(0), Bytes::new()), step);
+        }
         let outcome = outcome.unwrap_or_else(|| interrupted(Errno::HostLost).into());
         while let Some(id) = self.mailbox.first_running() {
             self.finish(id, outcome.clone(), step);
@@ -219,7 +283,7 @@ impl Activation {
 
     fn apply_new_alarm(&mut self) {
         let Some(alarm) = self.new_alarm.take() else { return };
-        self.journal.alarm = alarm;
+        self.journal.set_alarm(alarm);
         if self.is_durable() {
             self.batch.add_entry(JournalEntry::Alarm(alarm));
         }

@@ -14,7 +14,7 @@ use crate::event::{
 };
 use crate::journal_records;
 use crate::message::ActorReply;
-use crate::step::{LocalEvent, Step};
+use crate::step::{LocalEvent, PostOutcome, Step};
 
 /// Turns pause while this much waits for the next commit.
 const MAX_BATCH_BYTES: usize = 4 << 20;
@@ -167,7 +167,7 @@ impl Activation {
             return;
         }
         let change = if self.is_dirty {
-            self.journal.alarm = None;
+            self.journal.set_alarm(None);
             self.header.generation = self.header.generation.saturating_add(1);
             StoredChange::Reset { journal: self.journal.checkpoint() }
         } else {
@@ -198,6 +198,9 @@ impl Activation {
             .map(|due_ms| due_ms.max(step.view.wall_ms() + delay_ms))
             .filter(|at_ms| self.header.wake_ms.is_none_or(|scheduled| scheduled > *at_ms));
         self.header.wake_ms = schedule_wake_ms.or(self.header.wake_ms);
+        if self.has_journal {
+            self.header.extension.dead_letters = self.journal.failures.dead_letter_count() as u32;
+        }
         let mut header = self.header;
         header.owner.take_if(|_| releases);
         self.operation = Some(PendingOperation::Write(write));
@@ -297,12 +300,14 @@ impl Activation {
         }
     }
 
-    pub fn on_posted(&mut self, number: u64, result: Result<u8, CallError>, step: &mut Step) {
+    pub fn on_posted(&mut self, number: u64, outcome: PostOutcome, step: &mut Step) {
         let Some(post) = self.journal.remove_post(number) else { return };
         self.batch.add_entry(JournalEntry::Posted(number));
-        if let Err(error) = result {
-            let error = error.with_detail(format!("{}: {}", post.to, error.detail));
-            self.warn("deliver a one-way message", error, step);
+        let Err(error) = outcome.result else { return };
+        let detail = format!("{}: {}", post.to, error.detail);
+        self.warn("deliver a one-way message", error.with_detail(detail), step);
+        if step.view.is_finalized() {
+            self.keep_undelivered(post, error, outcome.may_have_run, step);
         }
     }
 }

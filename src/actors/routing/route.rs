@@ -14,7 +14,7 @@ use faasm_wire::actors::{
 use super::stream::{Abandonment, MessageStream, PendingMessage, retry_delay_ms};
 use crate::event::ActorEffect;
 use crate::message::{ActorReply, is_transient};
-use crate::step::{LocalEvent, Step};
+use crate::step::{LocalEvent, PostOutcome, Step};
 
 /// How long a node may be silent before the actor is located again. This covers two lost polls.
 const SILENCE_MS: u64 = 3_000;
@@ -55,9 +55,11 @@ impl RouteIndex {
         step: &mut Step,
     ) {
         let (number, is_post) = (message.envelope.id.number, message.is_post());
+        let may_have_run = message.may_have_run();
         for call in message.waiters {
             if is_post {
-                step.local.push_back(LocalEvent::Posted(call, number, reply.result.clone()));
+                let outcome = PostOutcome { result: reply.result.clone(), may_have_run };
+                step.local.push_back(LocalEvent::Posted(call, number, outcome));
             } else {
                 self.calls.remove(&call);
                 step.effects.push(ActorEffect::Complete { call, reply: reply.clone(), served_by });
@@ -334,7 +336,7 @@ impl Route {
                 }
                 let Some(message) = stream.on_reply(id.number, step) else { return };
                 self.attempts = 0;
-                let is_call = message.envelope.kind == MessageKind::Call;
+                let is_call = message.envelope.kind.runs_handler();
                 let served_by = self.location.map(|it| (it.owner.node, it.generation));
                 index.complete(message, ActorReply::from_wire(head, body), served_by, step);
                 // The journal lacks this failure, and the client may resend the message. If a

@@ -89,7 +89,7 @@ impl PendingMessage {
 
     /// Whether it is retried, until its call ends, if there is no space to store its actor.
     pub fn waits_for_space(&self) -> bool {
-        self.is_unawaited && self.envelope.kind == MessageKind::Call
+        self.is_unawaited && self.envelope.kind.runs_handler()
     }
 
     pub fn may_have_run(&self) -> bool {

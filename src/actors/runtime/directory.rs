@@ -4,19 +4,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use faasm_actor_store::ActorStoreError;
+use faasm_actor_store::{ActorStoreError, StoredActor};
 use faasm_records::InvokeRequest;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::NodeId;
 use faasm_util::actor::catch_panic;
 use faasm_util::backoff::Backoff;
 use faasm_util::clock;
-use faasm_wire::actors::{ActorId, ActorMode, ActorReservation, ActorTarget, MessageKind};
+use faasm_wire::actors::{
+    ActorId, ActorMode, ActorReservation, ActorTarget, ClientSequence, MessageKind,
+};
 use tokio::sync::Semaphore;
 
 use super::shell::ActorShell;
 use crate::routing::RouteState;
-use crate::{ActorEvent, TICK};
+use crate::{ActorEvent, DeadLetterEvent, TICK};
 
 /// Long enough for the session of an unreachable owner to end.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -29,6 +31,12 @@ const MAX_CONCURRENT_OPENS: usize = 32;
 /// A slower actor no longer counts, because its hooks may be waiting for another one.
 const SLOW_OPEN: Duration = Duration::from_secs(2);
 const MIN_OPEN_POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DeletedActor {
+    /// The number of dead letters that it had.
+    pub dead_letters: u32,
+}
 
 /// The activations of one function that this node causes.
 pub(super) struct FunctionPlacements {
@@ -46,6 +54,18 @@ impl Default for FunctionPlacements {
 pub(super) fn control_message(actor: &ActorId, kind: MessageKind) -> InvokeRequest {
     let target = ActorTarget { kind, must_exist: true, ..ActorTarget::new(actor.key.clone()) };
     InvokeRequest { actor: Some(target), ..InvokeRequest::new(actor.function.clone()) }
+}
+
+/// A control message with a sender of its own, so that no blocked message of this node delays it.
+pub(super) fn management_message(
+    actor: &ActorId,
+    kind: MessageKind,
+    sender: u128,
+) -> InvokeRequest {
+    let mut request = control_message(actor, kind);
+    let sequence = Some(ClientSequence { sender, number: 1, ack: 0 });
+    request.actor.iter_mut().for_each(|target| target.sequence = sequence);
+    request
 }
 
 impl ActorShell {
@@ -99,19 +119,32 @@ impl ActorShell {
     }
 
     /// An active actor is deleted by its owner, whose instance must not outlive it.
-    pub async fn delete_actor(self: &Arc<Self>, actor: &ActorId) -> Result<bool, CallError> {
+    pub async fn delete_actor(
+        self: &Arc<Self>,
+        actor: &ActorId,
+    ) -> Result<Option<DeletedActor>, CallError> {
         self.calls.node.check_actors_allowed()?;
         let found = match self.store.lookup(actor).await {
             // Its owner is unknown. An activation ends when its next commit finds no value.
             Err(ActorStoreError::Damaged(..)) => {
                 if self.store.delete_damaged(actor).await? {
-                    return Ok(true);
+                    return Ok(Some(DeletedActor { dead_letters: 0 }));
                 }
                 self.store.lookup(actor).await?
             }
             found => found?,
         };
-        let Some(mut stored) = found else { return Ok(false) };
+        let Some(stored) = found else { return Ok(None) };
+        let dead_letters = stored.header().extension.dead_letters;
+        self.delete_found(stored).await?;
+        if dead_letters > 0 {
+            self.report_dead_letters(actor, DeadLetterEvent::Deleted(dead_letters));
+        }
+        Ok(Some(DeletedActor { dead_letters }))
+    }
+
+    async fn delete_found(self: &Arc<Self>, mut stored: StoredActor) -> Result<(), CallError> {
+        let actor = &stored.id().clone();
         let (creation, deadline) = (stored.header().creation, clock::now() + DELETE_TIMEOUT);
         let mut backoff = Backoff::new(DELETE_BACKOFF.0, DELETE_BACKOFF.1);
         while clock::now() < deadline {
@@ -121,13 +154,13 @@ impl ActorShell {
                 }
                 None => match self.store.delete(&stored).await {
                     Err(ActorStoreError::Conflict) => {}
-                    result => return Ok(result.map(|()| true)?),
+                    result => return Ok(result?),
                 },
             }
             tokio::time::sleep(backoff.next_delay()).await;
             match self.store.lookup(actor).await? {
                 Some(current) if current.header().creation == creation => stored = current,
-                _ => return Ok(true),
+                _ => return Ok(()),
             }
         }
         let detail = format!("the node of {actor} has not confirmed its deletion; try again");

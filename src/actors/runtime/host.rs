@@ -18,6 +18,7 @@ use faasm_wire::calls::CallTimes;
 use futures_util::future::BoxFuture;
 
 use super::instance::ActorInstance;
+use super::view::ShellView;
 use crate::message::POST_OVERHEAD;
 use crate::{ActivationEvent, ActorPost, ActorReply, TurnChanges};
 
@@ -66,6 +67,12 @@ impl ActivationHost for ActorInstance {
         self.state.lock().open.get(&message).is_some_and(|message| message.cancelled_at.is_some())
     }
 
+    fn on_alarm(&self, input: Bytes) {
+        if let Some(turn) = &mut self.state.lock().turn {
+            turn.alarm_input = Some(input);
+        }
+    }
+
     fn on_reply(&self, TurnReply { message, result, output, log }: TurnReply) {
         let message = self.state.lock().open.remove(&message).expect("a message gets one reply");
         let times = CallTimes { started_us: message.received_us, ..CallTimes::default() };
@@ -77,7 +84,9 @@ impl ActivationHost for ActorInstance {
             None => {
                 let returned = |code| CallError::new(Errno::Failed, format!("it returned {code}"));
                 let error = reply.result.map_or_else(|it| it, returned);
-                self.shell.warn(&self.actor, "handle its alarm", &error);
+                let is_alarm = message.context.is_none();
+                let operation = if is_alarm { "handle its alarm" } else { "retry a message" };
+                self.shell.warn(&self.actor, operation, &error);
             }
         }
     }
@@ -155,7 +164,13 @@ impl ActivationCall for ActorInstance {
     }
 
     fn post(&self, to: ActorId, input: Bytes) -> Result<(), CallError> {
-        let capacity = self.shell.tables.lock().node.outbox_capacity(self.id);
+        let view = ShellView::new(&self.shell);
+        let capacity = self.shell.tables.lock().node.outbox_capacity(self.id, &view);
+        if capacity.has_too_many_failures {
+            let detail = "the actor has its maximum of failed messages; use `faasm actors retry` \
+                          or `faasm actors discard`";
+            return Err(CallError::new(Errno::Full, detail));
+        }
         let mut state = self.state.lock();
         let trace = state.context.message.map_or(self.id.0, |message| message.trace);
         let Some(turn) = &mut state.turn else {

@@ -68,14 +68,17 @@ pub(super) struct InstanceExchange {
 pub(super) struct RunningTurn {
     pub posts: Vec<ActorPost>,
     pub posted_bytes: usize,
+    /// Set once it has begun to handle the alarm.
+    pub alarm_input: Option<Bytes>,
     /// Since when it has kept its mailbox or its node waiting. A turn that accepts further
     /// messages may last indefinitely.
     pub unresponsive_since: Option<Instant>,
 }
 
 pub(super) struct OpenMessage {
-    /// `None` for the alarm.
+    /// `None` for the alarm and for retries.
     pub id: Option<MessageId>,
+    /// `None` for the alarm.
     pub context: Option<MessageContext>,
     pub received_at: Instant,
     pub received_us: u64,
@@ -87,6 +90,7 @@ impl InstanceExchange {
     pub fn open(&mut self, mail: Mail) -> TurnMessage {
         let (id, context, input) = match mail {
             Mail::Message { id, context, input } => (Some(id), Some(context), input),
+            Mail::Retry { context, input } => (None, Some(context), input),
             Mail::Alarm => (None, None, Bytes::new()),
         };
         let (received_at, received_us) = (clock::now(), clock::now_us());
@@ -98,7 +102,7 @@ impl InstanceExchange {
             self.received,
             OpenMessage { id, context, received_at, received_us, cancelled_at: None },
         );
-        TurnMessage { id: self.received, input, is_alarm: id.is_none() }
+        TurnMessage { id: self.received, input, is_alarm: context.is_none() }
     }
 
     /// Records whether the turn is waiting for mail, or else is expected to make progress.

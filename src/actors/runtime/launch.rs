@@ -79,6 +79,10 @@ impl ActorInstance {
             let reply = ActorReply { log, ..error.clone().into() };
             let open = std::mem::take(&mut self.state.lock().open);
             open.values().for_each(|message| self.record_if_unawaited(message, &reply));
+            let alarm_input = self.state.lock().turn.as_mut().and_then(|it| it.alarm_input.take());
+            if let Some(input) = alarm_input {
+                self.report(ActivationEvent::AlarmInput(input));
+            }
             self.report(ActivationEvent::Failed(reply));
         } else if is_interrupted || error.code == Errno::Full {
             error.code = Errno::Again;

@@ -10,6 +10,8 @@ pub const MESSAGES: &str = "faasm_actor_messages_total";
 pub const ACTIVATIONS: &str = "faasm_actor_activations_total";
 pub const DEACTIVATIONS: &str = "faasm_actor_deactivations_total";
 pub const ERRORS: &str = "faasm_actor_errors_total";
+pub const DEAD_LETTERS: &str = "faasm_actor_dead_letters_total";
+pub const LOST_DEAD_LETTERS: &str = "faasm_actor_lost_dead_letters_total";
 pub const WRITTEN_BYTES: &str = "faasm_actor_written_bytes_total";
 pub const COMMIT_SECONDS: &str = "faasm_actor_commit_seconds";
 pub const START_SECONDS: &str = "faasm_actor_start_seconds";
@@ -27,7 +29,14 @@ pub fn describe() {
     metrics::describe_counter!(ACTIVATIONS, "Actors that were created or woken on this node");
     metrics::describe_counter!(DEACTIVATIONS, "Activations that ended on this node, by reason");
     metrics::describe_counter!(ERRORS, "Failed alarms, one-way messages, commits and hibernations");
-    metrics::counter!(ERRORS).increment(0);
+    metrics::describe_counter!(DEAD_LETTERS, "One-way messages and alarms that failed for good");
+    metrics::describe_counter!(
+        LOST_DEAD_LETTERS,
+        "Dead letters that were dropped at an actor's limit, or deleted with their actor"
+    );
+    for name in [ERRORS, DEAD_LETTERS, LOST_DEAD_LETTERS] {
+        metrics::counter!(name).increment(0);
+    }
     metrics::describe_counter!(WRITTEN_BYTES, "Bytes of actors' commits and checkpoints");
     metrics::describe_histogram!(COMMIT_SECONDS, "Time to replicate the changes of durable turns");
     metrics::describe_histogram!(START_SECONDS, "Time to read an actor and start its instance");

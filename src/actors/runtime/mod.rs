@@ -9,6 +9,7 @@
 //! | `shell`, `view` | applying events, and performing their effects |
 //! | `transport`, `frames` | messages between nodes |
 //! | `directory` | locating, deleting and waking any actor |
+//! | `backlog` | describing any actor, and its dead letters |
 //! | `supervision`, `operations` | an activation's reads, writes and upgrades |
 //! | `admission`, `shortages` | waiting for the capacity to start, and naming the cause |
 //! | `memory` | the `actors` budget, and spilled replies |
@@ -24,6 +25,7 @@
 //! | one `ActivationActor` below it for each activation | the activation ends, and the next message starts another | hibernates its actor |
 
 mod admission;
+mod backlog;
 mod directory;
 mod frames;
 mod host;
@@ -52,6 +54,7 @@ use faasm_util::actor::{Supervised, spawn_supervised};
 use faasm_util::clock;
 use faasm_wire::actors::{ActorId, MessageKind};
 
+pub use self::directory::DeletedActor;
 use self::maintenance::ActorTicker;
 pub use self::shell::ActorSetup;
 use self::shell::ActorShell;
@@ -80,8 +83,8 @@ impl Actors {
         &self.shell.store
     }
 
-    /// Deletes an actor, even during a turn. Returns whether it existed.
-    pub async fn delete(&self, actor: &ActorId) -> Result<bool, CallError> {
+    /// Deletes an actor, even during a turn. Returns `None` if it did not exist.
+    pub async fn delete(&self, actor: &ActorId) -> Result<Option<DeletedActor>, CallError> {
         self.shell.delete_actor(actor).await
     }
 

@@ -20,6 +20,7 @@ use faasm_records::Invoker;
 use faasm_types::errno::CallError;
 use faasm_types::id::{CallId, FunctionKey, NodeId};
 use faasm_wire::actors::{ActorId, ActorReservation, MessageContext};
+use faasm_wire::protocol::PROTOCOL_0_5;
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use ractor::ActorCell;
@@ -37,7 +38,7 @@ use super::view::ShellView;
 use crate::routing::RouteState;
 use crate::{
     ActivationEffect, ActorEffect, ActorEvent, ActorLimits, ActorNode, ActorReply, ClusterContext,
-    EvictionScope, MessageWaiter, OutgoingMessage, SpilledOutput, StopReason,
+    DeadLetterEvent, EvictionScope, MessageWaiter, OutgoingMessage, SpilledOutput, StopReason,
 };
 
 /// Guests can cause warnings, and must not flood the node's log.
@@ -88,6 +89,7 @@ enum DeferredEffect {
     Locate(ActorId, ActorReservation),
     Finish(Arc<LiveCall>, ActorReply, Option<(NodeId, u64)>),
     Warn(ActorId, &'static str, CallError),
+    DeadLetters(ActorId, DeadLetterEvent),
     Request(ActivationHandle, Box<StoreOperation>),
     Spill(Arc<ActorInstance>, Vec<Bytes>),
     ReadReply(Arc<ActorInstance>, SpilledOutput),
@@ -127,10 +129,18 @@ impl ActorShell {
     /// Logs a failure that no caller learns of.
     pub fn warn(&self, actor: &ActorId, operation: &str, error: &CallError) {
         metrics::counter!(super::metrics::ERRORS).increment(1);
-        match self.warnings.fetch_add(1, Ordering::Relaxed) < MAX_WARNINGS_PER_PERIOD {
+        match self.may_warn() {
             true => tracing::warn!(%actor, %error, "an actor failed to {operation}"),
             false => tracing::debug!(%actor, %error, "an actor failed to {operation}"),
         }
+    }
+
+    pub fn may_warn(&self) -> bool {
+        self.warnings.fetch_add(1, Ordering::Relaxed) < MAX_WARNINGS_PER_PERIOD
+    }
+
+    pub fn is_finalized(&self) -> bool {
+        self.calls.node.consensus.cluster_version().allows(PROTOCOL_0_5)
     }
 
     /// Never blocks.
@@ -181,6 +191,7 @@ impl ActorShell {
             ActorEffect::Warn { actor, operation, error } => {
                 DeferredEffect::Warn(actor, operation, error)
             }
+            ActorEffect::DeadLetters(actor, event) => DeferredEffect::DeadLetters(actor, event),
             ActorEffect::Activation(id, effect) => return self.record_for(tables, id, effect),
         })
     }
@@ -239,6 +250,7 @@ impl ActorShell {
                 );
             }
             DeferredEffect::Warn(actor, operation, error) => self.warn(&actor, operation, &error),
+            DeferredEffect::DeadLetters(actor, event) => self.report_dead_letters(&actor, event),
             DeferredEffect::Request(activation, operation) => activation.request(*operation),
             DeferredEffect::Spill(instance, outputs) => instance.spawn_spill(outputs),
             DeferredEffect::ReadReply(instance, output) => instance.spawn_reply_read(output),
@@ -325,7 +337,7 @@ impl ActorPort for ActorShell {
     }
 
     fn delete(self: Arc<Self>, actor: ActorId) -> BoxFuture<'static, Result<bool, CallError>> {
-        Box::pin(async move { self.delete_actor(&actor).await })
+        Box::pin(async move { Ok(self.delete_actor(&actor).await?.is_some()) })
     }
 
     fn generation(self: Arc<Self>, actor: ActorId) -> BoxFuture<'static, Result<u64, CallError>> {

@@ -1,7 +1,7 @@
 //! Keeps the quorum while a whole cluster stops. Otherwise the nodes without actors would exit
 //! first, and the others could no longer store their volatile actors.
 //!
-//! A stopping node polls its peers with the only request of the actor service, which is empty.
+//! A stopping node polls its peers with an empty request.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};

@@ -7,6 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use faasm_net::{Inbound, Peer, Replier, SendError, ServiceId};
 use faasm_types::id::{CallId, NodeId};
+use faasm_util::clock;
+use faasm_wire::actors::requests::{ActorRequest, ActorResponse};
 use faasm_wire::actors::transport::ActorFrame;
 use faasm_wire::actors::{ActorMessage, MailRejection, MailboxRequest, MailboxResponse};
 use faasm_wire::{MalformedMessage, decode};
@@ -20,6 +22,8 @@ use crate::{ActorEffect, ActorEvent};
 const MAX_QUEUED_FRAMES: usize = 1 << 16;
 /// The pause when the connection's own queue is full.
 const CONGESTION_DELAY: Duration = Duration::from_millis(1);
+/// A node answers requests from its memory, so one that takes longer is probably lost.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sending can deliver received messages on the same thread, so no lock is held meanwhile. Instead,
 /// one thread at a time flushes a peer's queue, which exists for as long as it does so.
@@ -69,6 +73,28 @@ impl ActorShell {
         }
     }
 
+    /// Returns `None` if the node does not respond in time, or may not understand the request.
+    pub async fn request(&self, node: NodeId, request: ActorRequest) -> Option<ActorResponse> {
+        if node == self.calls.node.me {
+            return Some(self.respond_to(request));
+        }
+        if !self.is_finalized() {
+            return None;
+        }
+        let deadline = clock::now() + REQUEST_TIMEOUT;
+        let reply = self.net.request(node, ServiceId::Actors, &request, Bytes::new(), deadline);
+        decode("actor response", &reply.await.ok()?.head).ok()
+    }
+
+    fn respond_to(&self, request: ActorRequest) -> ActorResponse {
+        match request {
+            ActorRequest::Backlog(actor) => {
+                let backlog = |actor| self.tables.lock().node.backlog(&actor);
+                ActorResponse::Backlog(actor.parse().ok().and_then(backlog))
+            }
+        }
+    }
+
     /// Charges an input to the user of its actor. Returns `None` if the user has no memory for it.
     fn charge(&self, activation: CallId, input: Bytes) -> Option<Bytes> {
         let Some(live) = self.calls.live(activation) else { return Some(input) };
@@ -89,8 +115,18 @@ impl ActorService {
 }
 
 impl Inbound for ActorService {
-    fn request(&self, _: Peer, _: &[u8], _: Bytes, reply: Replier) -> Result<(), MalformedMessage> {
-        reply.send(&self.shell.shutdown_status(), Bytes::new());
+    fn request(
+        &self,
+        _: Peer,
+        head: &[u8],
+        _: Bytes,
+        reply: Replier,
+    ) -> Result<(), MalformedMessage> {
+        if head.is_empty() {
+            reply.send(&self.shell.shutdown_status(), Bytes::new());
+        } else {
+            reply.send(&self.shell.respond_to(decode("actor request", head)?), Bytes::new());
+        }
         Ok(())
     }
 

@@ -5,13 +5,13 @@ use std::sync::LazyLock;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use faasm_types::id::{CallId, NodeId};
+use faasm_types::id::{CallId, FunctionKey, NodeId};
 use faasm_util::clock::{self, ExpiryTime};
 use faasm_wire::consensus::SessionId;
 use faasm_wire::objects::ObjectOwner;
 
 use super::shell::ActorShell;
-use crate::{ClusterContext, PROBE_DELAY};
+use crate::{ClusterContext, PROBE_DELAY, RetryPolicy};
 
 static CLOCK_ORIGIN: LazyLock<Instant> = LazyLock::new(clock::now);
 
@@ -61,6 +61,15 @@ impl ClusterContext for ShellView<'_> {
 
     fn session_is_over(&self, session: SessionId) -> bool {
         self.shell.calls.node.consensus.session_is_over(session.node, session.opened)
+    }
+
+    fn is_finalized(&self) -> bool {
+        self.shell.is_finalized()
+    }
+
+    fn retry_policy(&self, function: &FunctionKey) -> RetryPolicy {
+        let current = self.shell.calls.node.consensus.function(function);
+        current.map(|entry| RetryPolicy::of(&entry)).unwrap_or_default()
     }
 
     fn is_draining(&self) -> bool {

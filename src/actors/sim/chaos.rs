@@ -4,7 +4,7 @@ use faasm_types::id::NodeId;
 
 use super::clients::{Action, Source};
 use super::world::{LEASE_MS, NODES, World};
-use crate::{ActivationEvent, ActorEvent};
+use crate::{ActivationEvent, ActorEvent, RetryPolicy};
 
 const ROUNDS: usize = 120;
 const ACTORS: [&str; 8] = ["d1", "d1", "d2", "v1", "v2", "dx", "dsx", "vx"];
@@ -12,6 +12,8 @@ const CHAINS: [&[&str]; 4] = [&["d1"], &["d2"], &["v1"], &["v2", "d2"]];
 
 pub fn inject_faults(world: &mut World) {
     world.fault_percent = world.pick(&[0, 1, 3, 8]);
+    world.workload.outage_percent = world.pick(&[0, 10, 50]);
+    world.retry_policy = RetryPolicy { retries: world.pick(&[0, 1, 3]), ..RetryPolicy::default() };
     for _ in 0..ROUNDS {
         let node = world.pick(&NODES);
         match world.between(0..10) {
@@ -40,6 +42,7 @@ fn send_burst(world: &mut World, node: NodeId) {
             8..18 => Action::Post(world.pick(&ACTORS)),
             18..22 if key.ends_with('x') => Action::DeleteSelf,
             22..28 if key.ends_with('x') => Action::AddToExisting(None),
+            28 => Action::RetryFailed,
             _ => Action::Add,
         };
         world.send(source, key, action);

@@ -1,7 +1,8 @@
 //! The senders, and the history of their messages. A message's *token* is its index in the history.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, FunctionKey, NodeId};
 use faasm_wire::actors::{
@@ -51,6 +52,8 @@ pub enum Action {
     DeleteSelf,
     Upgrade,
     Wake(u64),
+    /// Retries all dead letters.
+    RetryFailed,
 }
 
 #[derive(Debug)]
@@ -77,6 +80,10 @@ pub struct Workload {
     /// The tokens of each sender to each actor.
     streams: BTreeMap<(Source, ActorId), Vec<usize>>,
     pub save_hook_traps: bool,
+    /// The probability that a durable handler of an alarm or a one-way message traps.
+    pub outage_percent: u64,
+    /// The alarms and one-way messages that have been dead letters, and so have no order.
+    pub dead_letters: BTreeSet<u64>,
     pub quota_exhausted_until: u64,
     /// Rejects claims as well as commits.
     pub is_disk_full: bool,
@@ -142,6 +149,9 @@ impl World {
                 target.kind = MessageKind::Tombstone;
             }
             Action::Upgrade => target.kind = MessageKind::Upgrade,
+            Action::RetryFailed => {
+                (target.kind, target.must_exist) = (MessageKind::RetryFailed, true)
+            }
             Action::Wake(at_ms) => target.kind = MessageKind::Wake(at_ms),
             Action::AddToExisting(it) => (target.must_exist, target.generation) = (true, it),
             _ => {}
@@ -151,6 +161,8 @@ impl World {
             let ack = self.workload.messages[oldest].number - 1;
             target.sequence = Some(ClientSequence { sender, number: message.number, ack });
         }
+        let is_control = message.action == Action::RetryFailed;
+        let input = if is_control { Bytes::new() } else { encode_memory(&[token as u64]) };
         let call = CallId(self.random_id());
         let message = OutgoingMessage {
             function: message.actor.function.clone(),
@@ -158,7 +170,7 @@ impl World {
             context: MessageContext { call, trace: 0 },
             waiter: message.waiter,
             reservation: ActorReservation::default(),
-            input: encode_memory(&[token as u64]),
+            input,
         };
         self.workload.calls.insert(call, (node, token));
         self.handle(node, ActorEvent::Submit(message));

@@ -144,6 +144,7 @@ impl World {
         let node = self.shells[&id].node;
         let (message, input) = match self.with_machine(node, |it, view| it.receive(id, view)) {
             Some(Mail::Message { id, input, .. }) => (Some(id), input),
+            Some(Mail::Retry { input, .. }) => (None, input),
             Some(Mail::Alarm) => {
                 let alarm = self.last_alarm(&self.shells[&id].memory).expect("no alarm was set");
                 (None, encode_memory(&[alarm]))
@@ -153,6 +154,13 @@ impl World {
         let token = decode_memory(&input)[0];
         self.check_handling(id, token);
         let is_durable = mode_of(&self.shells[&id].actor) == ActorMode::Durable;
+        if is_durable
+            && token & FOLLOW_UP != 0
+            && self.between(0..100) < self.workload.outage_percent
+        {
+            self.report(id, ActivationEvent::AlarmInput(input));
+            return self.trap(id);
+        }
         let action = self.workload.messages.get(token as usize).map_or(Action::Add, |it| it.action);
         let shell = self.shell(id);
         shell.replies.extend(message.map(|message| (message, shell.memory.len() as u64)));

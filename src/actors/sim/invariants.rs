@@ -7,6 +7,7 @@ use faasm_wire::actors::{ActorId, ActorMode};
 
 use super::clients::{Action, SimMessage, Source, actor, is_deletable, mode_of};
 use super::guests::FOLLOW_UP;
+use super::store::StoredActor;
 use super::world::World;
 use crate::MessageWaiter;
 
@@ -77,7 +78,8 @@ impl World {
         let message = &self.workload.messages[token];
         let is_volatile = mode_of(&message.actor) == ActorMode::Volatile;
         let may_forget = is_volatile || is_deletable(&message.actor);
-        let is_control = matches!(message.action, Action::Upgrade | Action::Wake(_));
+        let is_control =
+            matches!(message.action, Action::Upgrade | Action::Wake(_) | Action::RetryFailed);
         let error = match outcome {
             Ok(_) if may_forget || is_control => return,
             Ok(position) => {
@@ -136,14 +138,16 @@ impl World {
         let is_durable = mode_of(id) == ActorMode::Durable;
         let alarm = self.last_alarm(&stored.memory);
         if let Some(token) = alarm.filter(|_| is_durable || stored.header.owner.is_none()) {
-            assert!(stored.memory.contains(&token), "the alarm of {id} never fired");
+            let has_fired =
+                stored.memory.contains(&token) || stored.dead_letters().contains(&token);
+            assert!(has_fired, "the alarm of {id} never fired");
         }
         if !is_durable {
             return;
         }
         for (token, message) in (0..).zip(messages).filter(|(_, it)| it.actor == *id) {
             match (message.action, message.outcome) {
-                (Action::Trap | Action::Upgrade | Action::Wake(_), _) => {
+                (Action::Trap | Action::Upgrade | Action::Wake(_) | Action::RetryFailed, _) => {
                     assert!(!stored.memory.contains(&token), "{message:?} has changed memory");
                 }
                 (_, Some(Ok(at))) => {
@@ -156,10 +160,23 @@ impl World {
             let is_post = |token: &u64| {
                 action(*token) == Some(Action::Post(to)) && messages[*token as usize].actor == *id
             };
-            let sent: Vec<_> = stored.memory.iter().copied().filter(is_post).collect();
-            let memory = self.store.get(&actor(to)).into_iter().flat_map(|it| &it.memory);
-            let received: Vec<_> = memory.map(|it| it ^ FOLLOW_UP).filter(is_post).collect();
-            assert_eq!(sent, received, "the one-way messages from {id} to {to} differ");
+            let recipient = self.store.get(&actor(to));
+            let causes =
+                |tokens: Vec<u64>| tokens.into_iter().map(|it| it ^ FOLLOW_UP).filter(is_post);
+            let mut sent: Vec<_> = stored.memory.iter().copied().filter(is_post).collect();
+            let applied = recipient.map(|it| it.memory.clone()).unwrap_or_default();
+            let mut applied: Vec<_> = causes(applied).collect();
+            let dead = recipient.map(StoredActor::dead_letters).unwrap_or_default();
+            let mut accounted: Vec<_> = causes(dead).chain(applied.clone()).collect();
+            let mut expected = sent.clone();
+            accounted.sort_unstable();
+            expected.sort_unstable();
+            assert_eq!(expected, accounted, "the one-way messages from {id} to {to} differ");
+            let has_order =
+                |token: &u64| !self.workload.dead_letters.contains(&(token | FOLLOW_UP));
+            sent.retain(has_order);
+            applied.retain(has_order);
+            assert_eq!(sent, applied, "the one-way messages from {id} to {to} are out of order");
         }
     }
 }

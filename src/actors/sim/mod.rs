@@ -6,7 +6,8 @@
 //! - paused, crashed and draining nodes, power failures, and skewed clocks;
 //! - writes that are rejected, or that time out and may take effect much later;
 //! - a lack of memory, and spills that fail;
-//! - traps, failed starts and upgrades, evictions, cancellations and deletions.
+//! - traps, also of alarms and one-way messages with and without retries;
+//! - failed starts and upgrades, evictions, cancellations and deletions.
 //!
 //! The [`invariants`] are checked throughout, and again after all faults are healed.
 //!

@@ -3,11 +3,12 @@
 use faasm_actor_store::DELETED_GENERATION;
 use faasm_types::errno::Errno;
 use faasm_types::id::NodeId;
+use faasm_wire::actors::failures::MailOrigin;
 
 use super::clients::{Action, Source, actor};
 use super::guests::FOLLOW_UP;
 use super::world::{LEASE_MS, NODES, PlantedBug, World};
-use crate::{ActorEvent, MessageWaiter};
+use crate::{ActorEvent, MessageWaiter, RetryPolicy};
 
 const SENDER: Source = Source::Node(NODES[0]);
 
@@ -323,4 +324,79 @@ fn a_message_that_a_volatile_actor_has_lost_does_not_run_after_its_successor() {
     assert_eq!([lost, successor].map(|it| world.outcome(it)), [Err(Errno::HostLost), Ok(0)]);
     world.lose_outcome(lost);
     assert_eq!(world.outcome(lost), Err(Errno::Stale));
+}
+
+#[test]
+fn a_one_way_message_outlasts_an_outage_with_retries_and_is_not_overtaken() {
+    let mut world = cluster();
+    world.retry_policy = RetryPolicy { retries: 10, ..RetryPolicy::default() };
+    world.workload.outage_percent = 100;
+    assert_eq!(world.pipeline("d2", [Action::Post("d1"); 2]), [Ok(0), Ok(1)]);
+    world.run_for(2_000);
+    assert_eq!(world.call("d1", Action::Add), Ok(0), "other senders should continue");
+    world.workload.outage_percent = 0;
+    world.settle();
+    assert_eq!(world.store[&actor("d1")].memory[1..], [FOLLOW_UP, 1 | FOLLOW_UP]);
+}
+
+#[test]
+fn without_retries_a_failed_message_and_alarm_are_dead_letters_until_they_are_retried() {
+    let mut world = cluster();
+    world.workload.outage_percent = 100;
+    assert_eq!(world.pipeline("d1", [Action::Post("d1"), Action::Alarm(1_000)]), [Ok(0), Ok(1)]);
+    world.settle();
+    assert_eq!(world.store[&actor("d1")].dead_letters(), [FOLLOW_UP, 1 | FOLLOW_UP]);
+    world.workload.outage_percent = 0;
+    assert_eq!(world.call("d1", Action::RetryFailed), Ok(2));
+    world.settle();
+    assert_eq!(world.store[&actor("d1")].memory, [0, 1, FOLLOW_UP, 1 | FOLLOW_UP]);
+    assert_eq!(world.call("d1", Action::RetryFailed), Ok(0));
+}
+
+#[test]
+fn a_failed_alarm_is_not_retried_once_the_actor_has_set_another() {
+    let mut world = cluster();
+    world.workload.outage_percent = 100;
+    assert_eq!(world.call("d1", Action::Alarm(0)), Ok(0));
+    world.settle();
+    world.workload.outage_percent = 0;
+    assert_eq!(world.pipeline("d1", [Action::Alarm(5_000), Action::RetryFailed]), [Ok(1), Ok(0)]);
+    assert_eq!(world.store[&actor("d1")].dead_letters(), [FOLLOW_UP]);
+}
+
+#[test]
+fn a_message_whose_recipient_is_deleted_while_it_runs_is_a_dead_letter_of_its_sender() {
+    let mut world = cluster();
+    world.send(SENDER, "dx", Action::Sleep(60_000));
+    world.run_for(100);
+    assert_eq!(world.call("d1", Action::Post("dx")), Ok(0));
+    world.run_for(100);
+    world.delete(NODES[1], "dx");
+    world.settle();
+    let failed = world.store[&actor("d1")].backlog().failed;
+    let undelivered = MailOrigin::Undelivered { to: (&actor("dx")).into(), may_have_applied: true };
+    assert_eq!(failed.iter().map(|mail| &mail.origin).collect::<Vec<_>>(), [&undelivered]);
+    assert_eq!(world.call("d1", Action::RetryFailed), Ok(1));
+    world.settle();
+    assert_eq!(world.store[&actor("dx")].memory, [1 | FOLLOW_UP]);
+}
+
+#[test]
+fn at_the_limit_dead_letters_are_dropped_unless_the_actor_has_retries() {
+    for (retries, dropped, outbox) in [(0, 6, 0), (1, 0, 6)] {
+        let mut world = cluster();
+        world.retry_policy = RetryPolicy { retries, ..RetryPolicy::default() };
+        world.workload.outage_percent = 100;
+        for _ in 0..1_030 {
+            assert!(world.call("d2", Action::Post("d1")).is_ok());
+        }
+        while world.store[&actor("d2")].backlog().counts.outbox > outbox {
+            assert!(world.now < 3_600_000, "the recipient should take the messages");
+            world.run_for(20_000);
+        }
+        world.run_for(20_000);
+        let counts = world.store[&actor("d1")].backlog().counts;
+        assert_eq!((counts.dead_letters, counts.dropped), (1_024, dropped));
+        assert_eq!(world.store[&actor("d2")].backlog().counts.outbox, outbox);
+    }
 }

@@ -4,13 +4,14 @@ use bytes::Bytes;
 use faasm_actor_store::ActorStoreError;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::CallId;
+use faasm_wire::actors::failures::MailOrigin;
 use faasm_wire::actors::{ActorHeader, ActorId, ActorMode};
 
 use super::clients::{Action, Source, mode_of};
 use super::guests::{decode_memory, encode_memory};
 use super::spill::records_of;
 use super::world::{PlantedBug, World};
-use crate::{ActivationEvent, ActorWrite, StoredChange, WriteFailure, WriteReceipt};
+use crate::{ActivationEvent, ActorWrite, StoredBacklog, StoredChange, WriteFailure, WriteReceipt};
 
 /// The number of journal records from which the store asks for a compaction.
 const MAX_LOG: usize = 12;
@@ -21,6 +22,21 @@ pub struct StoredActor {
     pub revision: u128,
     pub memory: Vec<u64>,
     pub journal: Vec<Bytes>,
+}
+
+impl StoredActor {
+    pub fn backlog(&self) -> StoredBacklog {
+        StoredBacklog::replay(self.journal.clone()).expect("the journal should be valid")
+    }
+
+    /// The tokens of the alarms and one-way messages that it has failed to handle.
+    pub fn dead_letters(&self) -> Vec<u64> {
+        let mut failed = self.backlog().failed;
+        failed.retain(|mail| mail.retry_ms.is_none());
+        assert_eq!(failed.len(), self.header.extension.dead_letters as usize, "the header's count");
+        failed.retain(|mail| !matches!(mail.origin, MailOrigin::Undelivered { .. }));
+        failed.iter().map(|mail| decode_memory(&mail.input)[0]).collect()
+    }
 }
 
 /// A write on its way to the store. It can outlive its node.
@@ -141,6 +157,9 @@ impl World {
             StoredChange::Delete => return Some(WriteReceipt { mode, needs_compaction: false }),
         }
         let needs_compaction = stored.journal.len() > MAX_LOG;
+        if stored.header.extension.dead_letters > 0 {
+            self.workload.dead_letters.extend(stored.dead_letters());
+        }
         self.store.insert(actor, stored);
         Some(WriteReceipt { mode, needs_compaction })
     }

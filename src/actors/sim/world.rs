@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
-use faasm_types::id::{CallId, Incarnation, NodeId};
+use faasm_types::id::{CallId, FunctionKey, Incarnation, NodeId};
 use faasm_util::clock::ExpiryTime;
 use faasm_wire::actors::{ActorId, ActorMessage, MailboxRequest};
 use faasm_wire::consensus::SessionId;
@@ -17,7 +17,9 @@ use rand::{Rng, SeedableRng};
 use super::clients::Workload;
 use super::guests::Shell;
 use super::store::StoredActor;
-use crate::{ActorEffect, ActorEvent, ActorLimits, ActorNode, ClusterContext, PROBE_DELAY};
+use crate::{
+    ActorEffect, ActorEvent, ActorLimits, ActorNode, ClusterContext, PROBE_DELAY, RetryPolicy,
+};
 
 pub const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 pub const LEASE_MS: u64 = 1_500;
@@ -74,6 +76,7 @@ pub struct World {
     limits: ActorLimits,
     /// That of each node, in bytes.
     pub memory_capacity: u64,
+    pub retry_policy: RetryPolicy,
 }
 
 impl World {
@@ -98,6 +101,7 @@ impl World {
             volatile_runs: BTreeSet::new(),
             limits,
             memory_capacity: u64::MAX,
+            retry_policy: RetryPolicy::default(),
         };
         NODES.into_iter().for_each(|node| world.restart(node, 0));
         world.run_for(1);
@@ -217,7 +221,7 @@ impl World {
                 ActorEffect::Send(to, message, body) => self.transmit(node, to, message, body),
                 ActorEffect::Locate { actor, .. } => self.locate(node, actor),
                 ActorEffect::Complete { call, reply, .. } => self.complete(call, reply),
-                ActorEffect::Warn { .. } => {}
+                ActorEffect::Warn { .. } | ActorEffect::DeadLetters(..) => {}
                 ActorEffect::Activation(id, effect) => self.perform(node, id, effect),
             }
         }
@@ -286,6 +290,14 @@ impl ClusterContext for SimView<'_> {
     fn session_is_over(&self, session: SessionId) -> bool {
         self.world.bug == Some(PlantedBug::ClaimsFromLiveOwner)
             || (self.world.is_over(session) && !self.world.is_isolated(self.node))
+    }
+
+    fn is_finalized(&self) -> bool {
+        true
+    }
+
+    fn retry_policy(&self, _: &FunctionKey) -> RetryPolicy {
+        self.world.retry_policy
     }
 
     fn is_draining(&self) -> bool {

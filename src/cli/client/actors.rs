@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use faasm_api::actors::{ActorUpgradeView, ActorsView};
-use faasm_api::calls::DeletedView;
+use faasm_api::actors::{
+    ActorUpgradeView, ActorView, ActorsView, ChangedMessagesView, DeletedActorView,
+    FailedMessagesView,
+};
 use faasm_types::id::{FunctionKey, Name};
 
 use super::ClusterClient;
@@ -21,7 +23,36 @@ impl ClusterClient {
         self.json(req.param("after", after))
     }
 
-    pub fn delete_actor(&self, function: &FunctionKey, key: &str) -> CliResult<DeletedView> {
+    pub fn actor(&self, function: &FunctionKey, key: &str) -> CliResult<ActorView> {
+        self.json(request("GET", format!("/v1/actors/{function}")).param("actor", [key]))
+    }
+
+    pub fn failed_messages(
+        &self,
+        function: &FunctionKey,
+        key: &str,
+    ) -> CliResult<FailedMessagesView> {
+        self.json(request("GET", format!("/v1/actors/{function}/failed")).param("actor", [key]))
+    }
+
+    pub fn failed_input(&self, function: &FunctionKey, key: &str, id: u64) -> CliResult<Vec<u8>> {
+        let req = request("GET", format!("/v1/actors/{function}/failed/input"));
+        Ok(self.execute(req.param("actor", [key]).param("id", [id]))?.into_body())
+    }
+
+    /// `action` is `retry` or `discard`. Without `ids`, it applies to all dead letters.
+    pub fn change_failed_messages(
+        &self,
+        (function, key): (&FunctionKey, &str),
+        action: &str,
+        ids: &[u64],
+        deadline: Duration,
+    ) -> CliResult<ChangedMessagesView> {
+        let req = request("POST", format!("/v1/actors/{function}/failed/{action}"));
+        self.json(req.param("actor", [key]).list("id", ids).timeout(deadline + TIMEOUT_MARGIN))
+    }
+
+    pub fn delete_actor(&self, function: &FunctionKey, key: &str) -> CliResult<DeletedActorView> {
         self.json(request("DELETE", format!("/v1/actors/{function}")).param("actor", [key]))
     }
 

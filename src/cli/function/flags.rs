@@ -72,7 +72,7 @@ pub struct FunctionFlags {
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     reserve_memory: Option<u64>,
     /// Number of retries if a call's node fails; calls then run at least once instead of at most
-    /// once.
+    /// once. For a durable actor: how often a failed one-way message or alarm is retried.
     #[arg(long, value_name = "N")]
     retries: Option<u32>,
     /// Additional causes for retrying durable calls, up to --retries times: failure, timeout.

@@ -2,14 +2,17 @@
 //!
 //! A key is always a query parameter, because clients normalize path segments such as `..`.
 
+pub mod failed;
 pub mod frames;
 pub mod messages;
 pub mod request;
 
 use faasm_actor_store::{ActorScope, StoredActor};
-use faasm_api::actors::{ActorUpgradeView, ActorView, ActorsView};
-use faasm_api::calls::DeletedView;
+use faasm_api::actors::{
+    ActorUpgradeView, ActorView, ActorsView, DeletedActorView, PendingWorkView,
+};
 use faasm_types::errno::Errno;
+use faasm_wire::actors::requests::ActorBacklog;
 use faasm_wire::actors::{ActorId, ActorMode};
 use http::Uri;
 
@@ -41,17 +44,29 @@ pub async fn list(gateway: Gateway, principal: RequestPrincipal, uri: Uri) -> Ha
 /// `GET /v1/actors/{user}/{name}`: describes an actor without creating or waking it.
 pub async fn show(gateway: Gateway, FunctionPath(key): FunctionPath, uri: Uri) -> HandlerResult {
     let id = parse_actor(key, uri.query())?;
-    let actor = gateway.handles.actors.store().lookup(&id).await?;
-    state::json_ok(&view(&gateway, &actor.ok_or_else(|| not_found(&id))?))
+    let actor = find(&gateway, &id).await?;
+    let mut view = view(&gateway, &actor);
+    match gateway.handles.actors.backlog(actor).await {
+        Ok(ActorBacklog { alarm_ms, mailbox, outbox, retrying, dead_letters, dropped: _ }) => {
+            view.dead_letters = dead_letters;
+            view.pending = Some(PendingWorkView { alarm_ms, mailbox, outbox, retrying });
+        }
+        // Clients use this route to learn whether an actor exists, even a damaged one.
+        Err(error) => tracing::debug!(actor = %id, %error, "failed to read an actor's journal"),
+    }
+    state::json_ok(&view)
+}
+
+async fn find(gateway: &GatewayState, id: &ActorId) -> Result<StoredActor, ApiError> {
+    gateway.handles.actors.store().lookup(id).await?.ok_or_else(|| not_found(id))
 }
 
 /// `DELETE /v1/actors/{user}/{name}`
 pub async fn delete(gateway: Gateway, FunctionPath(key): FunctionPath, uri: Uri) -> HandlerResult {
     let id = parse_actor(key, uri.query())?;
-    match gateway.handles.actors.delete(&id).await? {
-        true => state::json_ok(&DeletedView { deleted: id.key.into() }),
-        false => Err(not_found(&id)),
-    }
+    let deleted = gateway.handles.actors.delete(&id).await?.ok_or_else(|| not_found(&id))?;
+    let dead_letters = deleted.dead_letters.into();
+    state::json_ok(&DeletedActorView { deleted: id.key.into(), dead_letters })
 }
 
 /// `POST /v1/actors/{user}/{name}/upgrade`
@@ -79,6 +94,8 @@ fn view(gateway: &GatewayState, actor: &StoredActor) -> ActorView {
         outdated: current.is_some_and(|current| current.meta.number > actor.version_number()),
         generation: header.generation,
         stored_bytes: actor.stored_bytes(),
+        dead_letters: header.extension.dead_letters.into(),
+        pending: None,
     }
 }
 

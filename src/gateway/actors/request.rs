@@ -82,6 +82,32 @@ fn parse_sender(value: &str) -> Result<u128, ApiError> {
     sender.ok_or_else(|| query::invalid_parameter("sender", "expected 32 hexadecimal digits"))
 }
 
+/// Some failed messages of one actor, or all of its dead letters.
+#[derive(Debug)]
+pub struct FailedSelection {
+    pub actor: ActorId,
+    pub numbers: Vec<u64>,
+}
+
+impl FailedSelection {
+    pub fn parse(function: FunctionKey, query: Option<&str>) -> Result<Self, ApiError> {
+        let mut key = None;
+        let mut numbers = Vec::new();
+        for (name, value) in query::parse(query)? {
+            match name.as_str() {
+                "actor" => key = Some(query::parse_value(&name, &value)?),
+                "id" => {
+                    for number in value.split(',') {
+                        numbers.push(query::parse_value(&name, number)?);
+                    }
+                }
+                _ => return Err(query::unknown_parameter(&name, "actor, id")),
+            }
+        }
+        Ok(Self { actor: ActorId { function, key: key.ok_or_else(|| missing("actor"))? }, numbers })
+    }
+}
+
 /// Parses a query whose only parameter is `actor`.
 pub fn parse_actor(function: FunctionKey, query: Option<&str>) -> Result<ActorId, ApiError> {
     let key = query::parse_single(query, "actor", |value| query::parse_value("actor", value))?;

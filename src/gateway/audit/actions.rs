@@ -21,6 +21,8 @@ const NAMES: &[(&str, &str)] = &[
     ("function.put", "function.upload"),
     ("function.patch", "function.config"),
     ("function.module.get", "function.download"),
+    ("actor.failed.retry", "actor.retry"),
+    ("actor.failed.discard", "actor.discard"),
     ("schedule.put", "schedule.add"),
     ("secret.put", "secret.set"),
     ("user.put", "user.add"),

@@ -1,7 +1,9 @@
 //! Operations on actors.
 
-use faasm_api::actors::{ActorUpgradeView, ActorView, ActorsView};
-use faasm_api::calls::DeletedView;
+use faasm_api::actors::{
+    ActorUpgradeView, ActorView, ActorsView, ChangedMessagesView, DeletedActorView,
+    FailedMessagesView,
+};
 
 use super::functions::{message_conditions, placement_parameters};
 use super::operation::OperationSet;
@@ -35,8 +37,31 @@ pub fn describe(api: &mut OperationSet) {
         .returns::<ActorView>();
     api.add("DELETE /v1/actors/{user}/{name}", "deleteActor", "Delete an actor")
         .required("actor", KEY)
-        .returns::<DeletedView>();
+        .returns::<DeletedActorView>();
     api.add("POST /v1/actors/{user}/{name}/upgrade", "upgradeActor", "Upgrade an actor's code")
         .required("actor", KEY)
         .returns::<ActorUpgradeView>();
+    describe_failed(api);
+}
+
+fn describe_failed(api: &mut OperationSet) {
+    const IDS: &str =
+        "The ids of failed messages, separated by commas. Defaults to all dead letters.";
+    let path = "/v1/actors/{user}/{name}/failed";
+    api.add(&format!("GET {path}"), "listFailedMessages", "List an actor's failed messages")
+        .required("actor", KEY)
+        .returns::<FailedMessagesView>();
+    api.add(&format!("GET {path}/input"), "getFailedInput", "Download a failed message's input")
+        .required("actor", KEY)
+        .required("id", "The id of the failed message.")
+        .response(200, "The input.")
+        .raw("application/octet-stream");
+    api.add(&format!("POST {path}/retry"), "retryFailedMessages", "Retry failed messages")
+        .required("actor", KEY)
+        .query("id", Text, IDS)
+        .returns::<ChangedMessagesView>();
+    api.add(&format!("POST {path}/discard"), "discardFailedMessages", "Delete failed messages")
+        .required("actor", KEY)
+        .query("id", Text, IDS)
+        .returns::<ChangedMessagesView>();
 }

@@ -23,6 +23,8 @@ pub trait ActivationHost: Send + Sync {
     fn next_message(&self) -> Result<Option<TurnMessage>, TurnMustEnd>;
     /// Whether the sender of an open message has stopped waiting for it.
     fn is_cancelled(&self, message: u64) -> bool;
+    /// The running turn begins to handle the alarm, which has this input.
+    fn on_alarm(&self, input: Bytes);
     /// Called once for each message. A durable actor does so just before [`Self::on_turn_end`],
     /// when the turn can no longer fail.
     fn on_reply(&self, reply: TurnReply);

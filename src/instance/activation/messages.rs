@@ -78,6 +78,7 @@ impl InstanceState {
         let actor = self.actor();
         if message.is_alarm {
             message.input = actor.alarm_input.clone();
+            actor.host.on_alarm(message.input.clone());
         }
         loop {
             actor.last_handle = actor.last_handle % i32::MAX + 1;

@@ -58,6 +58,8 @@ impl ActivationHost for FakeMailbox {
         false
     }
 
+    fn on_alarm(&self, _input: Bytes) {}
+
     fn on_reply(&self, reply: TurnReply) {
         self.replies.lock().push(reply);
     }

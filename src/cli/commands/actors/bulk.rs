@@ -2,10 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use faasm_api::actors::ActorView;
+use faasm_types::id::FunctionKey;
 use faasm_util::plural::counted;
+use faasm_wire::actors::ActorKey;
 use parking_lot::Mutex;
 
+use super::listing;
+use crate::client::ClusterClient;
 use crate::exit::{CliError, CliResult, ExitCodes};
+use crate::function::request::has_code;
 use crate::{GlobalArgs, out};
 
 /// Enough for the writes to share their commits, and few enough actors to be awake at once.
@@ -23,8 +29,27 @@ pub struct BulkOutcome {
     failed: BTreeMap<String, CliError>,
 }
 
+/// Applies `operation` to the `named` actors, or else to all that are selected.
+pub fn apply_to(
+    client: &ClusterClient,
+    function: &FunctionKey,
+    named: &[ActorKey],
+    is_selected: fn(&ActorView) -> bool,
+    operation: impl Fn(&str) -> CliResult<bool> + Sync,
+) -> CliResult<BulkOutcome> {
+    if !named.is_empty() {
+        return Ok(apply(named.iter().cloned().map(String::from).collect(), operation));
+    }
+    let selected = listing::list(client, None, Some(function))?.into_iter().filter(is_selected);
+    Ok(apply(selected.map(|actor| actor.key).collect(), |key| match operation(key) {
+        // It was deleted after the listing.
+        Err(error) if has_code(&error, "FAASM_ENOENT") => Ok(false),
+        result => result,
+    }))
+}
+
 /// Runs `operation`, which returns whether it changed the actor, for each key.
-pub fn apply(keys: Vec<String>, operation: impl Fn(&str) -> CliResult<bool> + Sync) -> BulkOutcome {
+fn apply(keys: Vec<String>, operation: impl Fn(&str) -> CliResult<bool> + Sync) -> BulkOutcome {
     let threads = keys.len().min(CONCURRENT_REQUESTS);
     let (remaining, outcome) = (Mutex::new(keys.into_iter()), Mutex::new(BulkOutcome::default()));
     let work = || {
@@ -58,7 +83,7 @@ fn is_fatal(error: &CliError) -> bool {
 impl BulkOutcome {
     /// Prints the outcome, and fails if any operation did. `verb` is in the past tense.
     pub fn report(self, globals: &GlobalArgs, verb: &str) -> CliResult<()> {
-        let Self { changed, unchanged, skipped, failed } = self;
+        let Self { changed, unchanged, skipped, ref failed } = self;
         let mut text = format!("{verb} {}", counted(changed, "actor"));
         for (count, label) in [(unchanged, "unchanged"), (skipped, "skipped")] {
             if count > 0 {
@@ -70,8 +95,14 @@ impl BulkOutcome {
             "changed": changed, "unchanged": unchanged, "skipped": skipped, "failed": errors,
         });
         out::report(globals, &view, text)?;
-        for (key, message) in errors {
-            out::note(format_args!("faasm: {key:?}: {message}"));
+        self.into_result()
+    }
+
+    /// Prints the errors, and fails if there are any.
+    pub fn into_result(self) -> CliResult<()> {
+        let Self { changed, failed, .. } = self;
+        for (key, error) in &failed {
+            out::note(format_args!("faasm: {key:?}: {}", error.message));
         }
         let Some(first) = failed.values().next() else { return Ok(()) };
         // The code of a rejection would claim that nothing was changed.

@@ -1,18 +1,20 @@
 //! `faasm actors`.
 
 mod bulk;
+mod failed;
+mod listing;
 
 use clap::{Args, Subcommand};
-use faasm_api::actors::{ActorView, ActorsView};
+use faasm_api::actors::ActorsView;
 use faasm_calls::default_deadline;
-use faasm_types::id::{FunctionKey, Name};
+use faasm_types::id::Name;
+use faasm_util::plural::counted;
 use faasm_wire::actors::ActorKey;
 
-use self::bulk::BulkOutcome;
+use self::failed::{ChangeFailedArgs, FailedChange, ListFailedArgs};
 use crate::client::ClusterClient;
 use crate::exit::CliResult;
-use crate::function::request::{FunctionName, has_code};
-use crate::out::table::{TextTable, or_dash, size};
+use crate::function::request::FunctionName;
 use crate::{GlobalArgs, out};
 
 /// Arguments of `faasm actors`.
@@ -34,10 +36,39 @@ enum ActorsCommand {
     /// List actors, without waking them.
     #[command(alias = "list")]
     Ls(ListActorsArgs),
-    /// Delete actors with their variables and alarms. Their pending messages fail.
+    /// Show an actor with its alarm, mailbox, outbox and failures, without waking it.
+    #[command(after_help = "Examples:\n  faasm actors show alice/counter eu")]
+    Show(ActorName),
+    /// List the one-way messages and alarms that have failed.
+    Failed(ListFailedArgs),
+    /// Run failed messages and alarms again, after the messages that have followed them.
+    #[command(after_help = "\
+A message that fails again stays in `faasm actors failed`.
+
+Examples:
+  faasm actors retry alice/account grace 3 4
+  faasm actors retry alice/account --all")]
+    Retry(ChangeFailedArgs),
+    /// Delete failed messages and alarms.
+    #[command(after_help = "\
+Examples:
+  faasm actors discard alice/account grace 3
+  faasm actors discard alice/account --all")]
+    Discard(ChangeFailedArgs),
+    /// Delete actors with their variables, alarms and dead letters. Their pending messages fail.
     Rm(RemoveActorsArgs),
     /// Move actors to the current version of their function, through its save and load hooks.
     Upgrade(UpgradeActorsArgs),
+}
+
+#[derive(Debug, Args)]
+struct ActorName {
+    /// Function of the actor; NAME alone uses your own user.
+    #[arg(value_name = "USER/NAME")]
+    function: FunctionName,
+    /// Key of the actor.
+    #[arg(value_name = "KEY")]
+    key: ActorKey,
 }
 
 #[derive(Debug, Args)]
@@ -92,76 +123,39 @@ pub fn run(globals: &GlobalArgs, args: &ActorsArgs) -> CliResult<()> {
     match &args.command {
         ActorsCommand::Ls(args) => {
             let function = args.function.as_ref().map(|name| name.key(client)).transpose()?;
-            let actors = list(client, args.user.as_ref(), function.as_ref())?;
-            let table = table(&actors);
+            let actors = listing::list(client, args.user.as_ref(), function.as_ref())?;
+            let table = listing::table(&actors);
             out::report(globals, &ActorsView { actors, damaged: Vec::new(), next: None }, table)
         }
-        ActorsCommand::Rm(args) => {
-            let function = &args.function.key(client)?;
-            let delete = |key: &str| client.delete_actor(function, key).map(|_| true);
-            change(client, function, &args.keys, |_| true, delete)?.report(globals, "Deleted")
+        ActorsCommand::Show(name) => {
+            let actor = client.actor(&name.function.key(client)?, name.key.as_str())?;
+            out::report(globals, &actor, listing::description(&actor))
         }
+        ActorsCommand::Failed(args) => failed::list(globals, client, args),
+        ActorsCommand::Retry(args) => failed::change(globals, client, args, FailedChange::Retry),
+        ActorsCommand::Discard(args) => {
+            failed::change(globals, client, args, FailedChange::Discard)
+        }
+        ActorsCommand::Rm(args) => remove(globals, client, args),
         ActorsCommand::Upgrade(args) => {
             let function = &args.function.key(client)?;
             let deadline = default_deadline(&client.function(function)?.limits);
             let upgrade = |key: &str| Ok(client.upgrade_actor(function, key, deadline)?.upgraded);
-            change(client, function, &args.keys, |actor| actor.outdated, upgrade)?
+            bulk::apply_to(client, function, &args.keys, |actor| actor.outdated, upgrade)?
                 .report(globals, "Upgraded")
         }
     }
 }
 
-/// Applies `operation` to the `named` actors, or else to all that are selected.
-fn change(
-    client: &ClusterClient,
-    function: &FunctionKey,
-    named: &[ActorKey],
-    is_selected: fn(&ActorView) -> bool,
-    operation: impl Fn(&str) -> CliResult<bool> + Sync,
-) -> CliResult<BulkOutcome> {
-    if !named.is_empty() {
-        return Ok(bulk::apply(named.iter().cloned().map(String::from).collect(), operation));
-    }
-    let selected = list(client, None, Some(function))?.into_iter().filter(is_selected);
-    Ok(bulk::apply(selected.map(|actor| actor.key).collect(), |key| match operation(key) {
-        // It was deleted after the listing.
-        Err(error) if has_code(&error, "FAASM_ENOENT") => Ok(false),
-        result => result,
-    }))
-}
-
-fn list(
-    client: &ClusterClient,
-    user: Option<&Name>,
-    function: Option<&FunctionKey>,
-) -> CliResult<Vec<ActorView>> {
-    let ActorsView { mut actors, mut damaged, mut next } = client.actors(user, function, None)?;
-    while let Some(after) = next {
-        let page = client.actors(user, function, Some(&after))?;
-        actors.extend(page.actors);
-        damaged.extend(page.damaged);
-        next = page.next;
-    }
-    for actor in damaged {
-        let actor = actor.replace(char::is_control, " ");
-        out::note(format_args!("faasm: warning: actor {actor} is damaged, and is not listed"));
-    }
-    if let Some(function) = function.filter(|_| actors.is_empty()) {
-        // Reports a misspelled name.
-        client.function(function)?;
-    }
-    Ok(actors)
-}
-
-fn table(actors: &[ActorView]) -> TextTable {
-    let mut table =
-        TextTable::new(&["FUNCTION", "KEY", "MODE", "STATUS", "NODE", "STORED", "VERSION"]);
-    for actor in actors {
-        let ActorView { function, key, mode, status, version_number, .. } = actor;
-        let (node, stored) = (or_dash(actor.node.as_ref()), size(actor.stored_bytes));
-        let version =
-            format!("{version_number}{}", if actor.outdated { " (outdated)" } else { "" });
-        table.row(&[function, key, mode, status, &node, &stored, &version]);
-    }
-    table
+fn remove(globals: &GlobalArgs, client: &ClusterClient, args: &RemoveActorsArgs) -> CliResult<()> {
+    let function = &args.function.key(client)?;
+    let delete = |key: &str| {
+        let count = client.delete_actor(function, key)?.dead_letters;
+        if count > 0 {
+            let discarded = counted(count, "dead letter");
+            out::note(format_args!("faasm: warning: {key:?} was deleted with {discarded}"));
+        }
+        Ok(true)
+    };
+    bulk::apply_to(client, function, &args.keys, |_| true, delete)?.report(globals, "Deleted")
 }
