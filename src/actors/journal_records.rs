@@ -19,6 +19,8 @@ pub(crate) fn entry_size(entry: &JournalEntry) -> usize {
             bytes.len()
         }
         JournalEntry::Failed(mail) => mail.input.len() + mail.error.detail.len(),
+        JournalEntry::KeyedReply(reply) => reply.output.len(),
+        JournalEntry::Settled(keys) => size_of_val(keys.as_slice()),
         _ => 0,
     };
     size_of::<JournalEntry>() + payload

@@ -41,8 +41,8 @@ pub use self::event::{
 };
 pub use self::journal_records::JournalCheckpoint;
 pub use self::message::{
-    ActorPost, ActorReply, Mail, MessageWaiter, OutboxCapacity, OutgoingMessage, TurnChanges,
-    is_transient,
+    ActorPost, ActorReply, DurableCaller, Mail, MessageWaiter, OutboxCapacity, OutgoingMessage,
+    TurnChanges, is_transient,
 };
 pub use self::node::ActorNode;
 pub use self::retained::{ReplyFile, SpilledOutput};

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
-use faasm_types::id::FunctionKey;
+use faasm_types::id::{CallId, FunctionKey};
 use faasm_wire::actors::{
     ActorId, ActorReservation, ActorTarget, MessageContext, MessageId, ReplyHead,
 };
@@ -28,6 +28,15 @@ pub struct OutgoingMessage {
     /// Applies if the message creates the actor.
     pub reservation: ActorReservation,
     pub input: Bytes,
+    /// Set if a durable activation on this node sends the message.
+    pub caller: Option<DurableCaller>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct DurableCaller {
+    pub activation: CallId,
+    /// Computed by the shell, because an input can be large.
+    pub input_hash: [u8; 32],
 }
 
 /// What a turn handles.

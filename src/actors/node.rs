@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use faasm_types::id::{CallId, Name, NodeId};
 use faasm_wire::actors::requests::ActorBacklog;
-use faasm_wire::actors::{ActorId, ActorMessage, MailRejection, MailboxRequest, MailboxResponse};
+use faasm_wire::actors::{ActorId, ActorMessage, MailRejection, MailboxResponse};
+use faasm_wire::consensus::SessionId;
 
 use crate::activation::{Activation, Purpose};
 use crate::deadlock;
 use crate::event::{ActorEffect, ActorEvent, EvictionScope};
-use crate::message::{Mail, OutboxCapacity};
+use crate::message::{Mail, OutboxCapacity, OutgoingMessage};
 use crate::routing::{Abandonment, RouteState, Router};
 use crate::step::{LocalEvent, Step};
 use crate::usage::UsageByUser;
@@ -32,6 +33,8 @@ pub struct ActorNode {
     by_actor: BTreeMap<ActorId, CallId>,
     usage: UsageByUser,
     next_eviction_ms: u64,
+    /// As of the last event.
+    session: Option<SessionId>,
 }
 
 impl ActorNode {
@@ -45,15 +48,17 @@ impl ActorNode {
             by_actor: BTreeMap::new(),
             usage: UsageByUser::default(),
             next_eviction_ms: 0,
+            session: None,
         }
     }
 
     pub fn handle(&mut self, event: ActorEvent, view: &dyn ClusterContext) -> Vec<ActorEffect> {
         let step = &mut Step::new(self.me, self.limits, view);
+        self.check_session(step);
         match event {
             ActorEvent::Tick => self.tick(step),
             ActorEvent::Peer(from, message, body) => self.on_message(from, message, body, step),
-            ActorEvent::Submit(message) => self.router.submit(message, step),
+            ActorEvent::Submit(message) => self.submit(message, step),
             ActorEvent::Abandon(call) => self.router.abandon(call, Abandonment::Cancel, step),
             ActorEvent::Detach(call) => self.router.abandon(call, Abandonment::Detach, step),
             ActorEvent::Probe(call) => deadlock::start(call, step),
@@ -135,7 +140,37 @@ impl ActorNode {
         self.activations.is_empty() && self.router.is_empty()
     }
 
+    /// Fences the activations before anything else, so that a node that resumes after a pause sends
+    /// no call of a turn that has run again meanwhile.
+    fn check_session(&mut self, step: &mut Step) {
+        let session = step.view.session();
+        if std::mem::replace(&mut self.session, session) != session {
+            self.update_all(step, |_, _| ());
+            self.handle_local_events(step);
+        }
+    }
+
+    fn submit(&mut self, message: OutgoingMessage, step: &mut Step) {
+        let mut key = None;
+        if let Some(caller) = message.caller {
+            let call = message.context.call;
+            let Some(activation) = self.activations.get_mut(&caller.activation) else {
+                // The instance of a fenced activation runs until it is aborted.
+                return step.complete_undone(call);
+            };
+            let to =
+                ActorId { function: message.function.clone(), key: message.target.key.clone() };
+            key = activation.identify_call(call, to, &caller.input_hash);
+        }
+        self.router.submit(message, key, step);
+    }
+
     fn finish(&mut self, step: &mut Step) -> Vec<ActorEffect> {
+        self.handle_local_events(step);
+        std::mem::take(&mut step.effects)
+    }
+
+    fn handle_local_events(&mut self, step: &mut Step) {
         while let Some(event) = step.local.pop_front() {
             match event {
                 LocalEvent::Message(message, body) => self.on_message(self.me, message, body, step),
@@ -144,9 +179,10 @@ impl ActorNode {
                     self.update(id, step, |it, step| it.on_posted(number, outcome, step));
                 }
                 LocalEvent::Withdraw(actor, sender) => self.router.withdraw(&actor, sender),
+                LocalEvent::SettleCall(call) => self.router.settle(&call),
+                LocalEvent::WithdrawCall(call) => self.router.withdraw_call(call, step),
             }
         }
-        std::mem::take(&mut step.effects)
     }
 
     /// A correct node never sends an invalid address, so such a message is dropped.
@@ -171,12 +207,9 @@ impl ActorNode {
                 self.update(id, step, |_, _| ());
             }
             ActorMessage::ToActivation(id, request) => {
-                let gone = match &request {
-                    MailboxRequest::Deliver(envelope) => {
-                        MailboxResponse::Rejected(envelope.id, MailRejection::Gone)
-                    }
-                    MailboxRequest::Poll { .. } => MailboxResponse::Gone,
-                };
+                let gone = request.envelope().map_or(MailboxResponse::Gone, |envelope| {
+                    MailboxResponse::Rejected(envelope.id, MailRejection::Gone)
+                });
                 self.update(id, step, |it, step| it.on_request(from, request, body, step))
                     .unwrap_or_else(|| step.respond(from, id, gone));
             }
@@ -214,15 +247,20 @@ impl ActorNode {
         result
     }
 
-    fn tick(&mut self, step: &mut Step) {
-        self.router.tick(step);
+    /// Like [`Self::update`], for every activation.
+    fn update_all(&mut self, step: &mut Step, change: fn(&mut Activation, &mut Step)) {
         self.activations.retain(|_, activation| {
-            update_and_account(activation, &mut self.usage, step, Activation::tick);
+            update_and_account(activation, &mut self.usage, step, change);
             if activation.is_stopped() {
                 self.by_actor.remove(activation.actor());
             }
             !activation.is_stopped()
         });
+    }
+
+    fn tick(&mut self, step: &mut Step) {
+        self.router.tick(step);
+        self.update_all(step, Activation::tick);
         debug_assert_eq!(
             self.usage.total(),
             self.activations.values().map(|it| it.held_bytes()).sum::<u64>(),

@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use faasm_types::errno::CallError;
+use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
-use faasm_wire::actors::{ActorId, ActorMessage, MailboxResponse, MessageId, SenderId};
+use faasm_wire::actors::{ActorId, ActorMessage, CallKey, MailboxResponse, MessageId, SenderId};
 
 use crate::event::ActorEffect;
-use crate::message::ActorPost;
+use crate::message::{ActorPost, ActorReply};
 use crate::view::{ActorLimits, ClusterContext};
 
 /// What the routes and activations of one node tell each other.
@@ -20,6 +20,18 @@ pub(crate) enum LocalEvent {
     Posted(CallId, u64, PostOutcome),
     /// Stops sending an outbox's messages to this actor. The next activation resumes that.
     Withdraw(ActorId, SenderId),
+    /// The turn that made this call is committed.
+    SettleCall(KeyedCall),
+    /// Stops sending a call whose turn may run again. It is not cancelled, because a recipient that
+    /// skipped only some of a turn's calls would handle their repeats out of order.
+    WithdrawCall(CallId),
+}
+
+/// A call of a durable turn.
+pub(crate) struct KeyedCall {
+    pub call: CallId,
+    pub to: ActorId,
+    pub key: CallKey,
 }
 
 pub(crate) struct PostOutcome {
@@ -49,6 +61,12 @@ impl<'a> Step<'a> {
             true => self.local.push_back(LocalEvent::Message(message, body)),
             false => self.effects.push(ActorEffect::Send(to, message, body)),
         }
+    }
+
+    /// Fails the call of a turn that will not be committed.
+    pub fn complete_undone(&mut self, call: CallId) {
+        let reply = ActorReply::error(Errno::Cancelled, "the turn that made the call was undone");
+        self.effects.push(ActorEffect::Complete { call, reply, served_by: None });
     }
 
     pub fn respond(&mut self, to: NodeId, activation: CallId, response: MailboxResponse) {

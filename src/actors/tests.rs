@@ -152,6 +152,7 @@ impl Fixture {
             waiter: MessageWaiter::Guest,
             reservation: Default::default(),
             input: Bytes::new(),
+            caller: None,
         }))
     }
 
@@ -165,6 +166,7 @@ impl Fixture {
             waiter: MessageWaiter::Client,
             reservation: Default::default(),
             input: Bytes::new(),
+            caller: None,
         }))
     }
 
@@ -351,6 +353,7 @@ fn a_failed_placement_does_not_deny_an_earlier_delivery() {
         waiter: MessageWaiter::Client,
         reservation: Default::default(),
         input: Bytes::new(),
+        caller: None,
     }));
     it.view.now_ms += 100;
     it.handle(ActorEvent::Tick);

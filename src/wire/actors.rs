@@ -301,6 +301,31 @@ pub struct MessageEnvelope {
     /// See [`ActorTarget::generation`].
     pub generation: Option<u64>,
     pub context: MessageContext,
+    /// Set for the call of a durable turn. It travels in a [`KeyedEnvelope`].
+    #[rkyv(with = rkyv::with::Skip)]
+    pub key: Option<CallKey>,
+}
+
+/// Identifies a call that a durable turn makes, also if the turn runs again on another node.
+#[derive(
+    Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug,
+)]
+pub struct CallKey(pub u128);
+
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+pub struct KeyedEnvelope {
+    pub envelope: MessageEnvelope,
+    pub key: CallKey,
+}
+
+/// The reply to a call whose turn may still run again.
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct KeyedReply {
+    pub key: CallKey,
+    pub result: Result<u8, CallError>,
+    pub output: Vec<u8>,
+    /// In milliseconds since 1970.
+    pub handled_ms: u64,
 }
 
 /// The outcome of a message, without its output and log.
@@ -383,6 +408,30 @@ pub enum MailboxRequest {
     Deliver(MessageEnvelope),
     /// Acknowledges replies, and asks for a [`MailboxResponse::Status`] if there are `numbers`.
     Poll { sender: SenderId, ack: u64, numbers: Vec<u64> },
+    /// Like `Deliver`. This and the following request require protocol version 14.
+    DeliverKeyed(Box<KeyedEnvelope>),
+    /// The turns that made these calls are committed, and have their replies.
+    Settle(Vec<CallKey>),
+}
+
+impl MailboxRequest {
+    pub fn deliver(envelope: MessageEnvelope) -> Self {
+        match envelope.key {
+            Some(key) => Self::DeliverKeyed(Box::new(KeyedEnvelope { envelope, key })),
+            None => Self::Deliver(envelope),
+        }
+    }
+
+    /// The inverse of [`Self::deliver`].
+    pub fn envelope(&self) -> Option<MessageEnvelope> {
+        match self {
+            Self::Deliver(envelope) => Some(*envelope),
+            Self::DeliverKeyed(keyed) => {
+                Some(MessageEnvelope { key: Some(keyed.key), ..keyed.envelope })
+            }
+            Self::Poll { .. } | Self::Settle(_) => None,
+        }
+    }
 }
 
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
@@ -442,4 +491,9 @@ pub enum JournalEntry {
     Resolved(u64),
     /// The number of dead letters that have been dropped so far.
     Dropped(u64),
+    KeyedReply(Box<KeyedReply>),
+    /// The replies to these calls are no longer needed.
+    Settled(Vec<CallKey>),
+    /// A random number that distinguishes the alarm from others with the same time.
+    AlarmId(u64),
 }

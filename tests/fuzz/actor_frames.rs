@@ -14,7 +14,8 @@ pub fn frames() -> Vec<ActorFrame> {
     let sender = SenderId::Client(7);
     let id = MessageId { sender, number: 2 };
     let (kind, context) = (MessageKind::Call, MessageContext { call: CALL, trace: 1 });
-    let envelope = MessageEnvelope { id, after: 1, ack: 1, kind, generation: Some(1), context };
+    let envelope =
+        MessageEnvelope { id, after: 1, ack: 1, kind, generation: Some(1), context, key: None };
     let probe = DeadlockProbe {
         origin: NODE,
         victim: CALL,

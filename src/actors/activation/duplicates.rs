@@ -5,7 +5,7 @@ use std::io;
 use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::NodeId;
-use faasm_wire::actors::{MailRejection, MailboxResponse, MessageId, SenderId};
+use faasm_wire::actors::{MailRejection, MailboxResponse, MessageEnvelope, MessageId, SenderId};
 
 use super::Activation;
 use crate::event::ActivationEffect;
@@ -21,7 +21,13 @@ pub(super) struct PendingDuplicate {
 }
 
 impl Activation {
-    pub(super) fn answer_duplicate(&mut self, from: NodeId, id: MessageId, step: &mut Step) {
+    pub(super) fn answer_duplicate(
+        &mut self,
+        from: NodeId,
+        envelope: &MessageEnvelope,
+        step: &mut Step,
+    ) {
+        let id = envelope.id;
         let reply = match self.journal.senders.reply(id) {
             Some(RetainedReply { result, output: RetainedOutput::InMemory(output) }) => {
                 ActorReply::new(result, output)
@@ -38,10 +44,10 @@ impl Activation {
             None if matches!(id.sender, SenderId::Outbox(_)) => {
                 ActorReply::new(Ok(0), Bytes::new())
             }
-            None => ActorReply::error(
-                Errno::Stale,
-                "the actor has already handled or skipped this message, and no longer has its reply",
-            ),
+            None => envelope.key.and_then(|key| self.journal.calls.reply(key)).unwrap_or_else(|| {
+                let detail = "the actor has already handled or skipped this message, and no longer has its reply";
+                ActorReply::error(Errno::Stale, detail)
+            }),
         };
         self.mailbox.send_reply(from, id, reply, step);
     }

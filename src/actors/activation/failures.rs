@@ -52,13 +52,14 @@ impl Activation {
         (at_ms <= step.view.confirmed_time().now_ms).then_some(number)
     }
 
-    pub(super) fn retried_mail(&self, number: u64, step: &Step) -> Mail {
+    /// Also returns how often the mail has failed.
+    pub(super) fn retried_mail(&self, number: u64, step: &Step) -> (Mail, u32) {
         let mail = self.journal.failures.get(number).expect("a retry has its mail");
         if matches!(mail.origin, MailOrigin::Alarm { .. }) {
-            return Mail::Alarm;
+            return (Mail::Alarm, mail.attempts);
         }
         let context = MessageContext { call: CallId(step.view.random()), trace: mail.trace };
-        Mail::Retry { context, input: mail.input.clone().into() }
+        (Mail::Retry { context, input: mail.input.clone().into() }, mail.attempts)
     }
 
     /// Records the failure of a turn's mail in the next commit.

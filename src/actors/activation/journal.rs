@@ -7,12 +7,13 @@ use bytes::Bytes;
 use faasm_wire::MalformedMessage;
 use faasm_wire::actors::failures::{FailedMail, MailOrigin};
 use faasm_wire::actors::requests::ActorBacklog;
-use faasm_wire::actors::{InvalidActor, JournalEntry, MessageId};
+use faasm_wire::actors::{InvalidActor, JournalEntry, KeyedReply, MessageId};
 
+use super::call_table::CallTable;
 use super::failure_table::FailureTable;
 use super::senders::SenderTable;
 use crate::journal_records::JournalCheckpoint;
-use crate::message::{ActorPost, POST_OVERHEAD};
+use crate::message::{ActorPost, ActorReply, POST_OVERHEAD};
 
 /// The limits of an outbox, all of which is in memory and in every checkpoint.
 const MAX_POSTS: usize = 1 << 14;
@@ -30,9 +31,12 @@ pub(crate) enum DamagedJournal {
 #[derive(Default)]
 pub(super) struct Journal {
     pub senders: SenderTable,
+    pub calls: CallTable,
     pub failures: FailureTable,
     /// In milliseconds since 1970.
     alarm: Option<u64>,
+    /// See [`JournalEntry::AlarmId`]; 0 for none.
+    pub alarm_id: u64,
     pub is_deleting: bool,
     outbox: BTreeMap<u64, ActorPost>,
     outbox_bytes: usize,
@@ -75,6 +79,14 @@ impl Journal {
             }
             JournalEntry::Resolved(number) => _ = self.failures.remove(number),
             JournalEntry::Dropped(count) => self.failures.dropped = count,
+            JournalEntry::KeyedReply(reply) => {
+                let KeyedReply { key, result, output, handled_ms } = *reply;
+                self.calls.insert(key, ActorReply::new(result, output.into()), handled_ms);
+            }
+            JournalEntry::Settled(keys) => {
+                keys.into_iter().for_each(|key| _ = self.calls.remove(key))
+            }
+            JournalEntry::AlarmId(id) => self.alarm_id = id,
         }
         Ok(())
     }
@@ -87,7 +99,10 @@ impl Journal {
         let posts = self.outbox.iter().map(|(number, post)| post_entry(*number, post));
         let deleting = self.is_deleting.then_some(JournalEntry::Deleting);
         let entries = entries.chain(posts).chain(deleting).chain(self.senders.entries());
-        JournalCheckpoint::new(entries.chain(self.failures.entries()), self.senders.replies())
+        let alarm_id = (self.alarm_id != 0).then_some(JournalEntry::AlarmId(self.alarm_id));
+        let entries =
+            entries.chain(alarm_id).chain(self.failures.entries()).chain(self.calls.entries());
+        JournalCheckpoint::new(entries, self.senders.replies())
     }
 
     /// When the actor must next be active, in milliseconds since 1970.
@@ -105,12 +120,13 @@ impl Journal {
 
     pub fn set_alarm(&mut self, alarm: Option<u64>) {
         self.alarm = alarm;
+        self.alarm_id = 0;
         self.failures.on_alarm_changed();
     }
 
     /// The approximate memory of the journal, in bytes.
     pub fn memory(&self) -> usize {
-        self.senders.memory() + self.outbox_memory() + self.failures.memory()
+        self.senders.memory() + self.outbox_memory() + self.failures.memory() + self.calls.memory()
     }
 
     /// What the actor has yet to do, apart from its mailbox.

@@ -8,16 +8,19 @@
 //! | `mailbox`, `senders` | which messages are admitted |
 //! | `turns` | what the instance handles next |
 //! | `writes`, `journal` | what is stored, and when replies leave |
+//! | `keyed_calls`, `call_table` | what the calls of a turn get if it runs again |
 //! | `failures`, `failure_table` | what becomes of one-way messages and alarms that fail |
 //! | `duplicates` | what a repeated message gets |
 //! | `memory` | when replies are spilled, and what waits for memory |
 //! | `deletion` | what remains of an actor that deletes itself |
 
+mod call_table;
 mod deletion;
 mod duplicates;
 mod failure_table;
 mod failures;
 mod journal;
+mod keyed_calls;
 mod mailbox;
 mod memory;
 mod ownership;
@@ -32,13 +35,14 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
 use faasm_wire::actors::requests::ActorBacklog;
 use faasm_wire::actors::{
-    ActorHeader, ActorId, ActorMode, ActorReservation, MailboxRequest, MailboxResponse, MessageId,
-    OpenOutcome, SenderId,
+    ActorHeader, ActorId, ActorMode, ActorReservation, CallKey, MailboxRequest, MailboxResponse,
+    MessageId, OpenOutcome, SenderId,
 };
 
 use self::duplicates::PendingDuplicate;
 use self::journal::Journal;
 pub use self::journal::StoredBacklog;
+use self::keyed_calls::{UncommittedCalls, UnwrittenSettlements};
 pub(crate) use self::mailbox::MailProgress;
 use self::mailbox::{Delivery, Mailbox};
 use self::senders::SpillSelection;
@@ -115,6 +119,11 @@ pub(crate) struct Activation {
     is_unused_successor: bool,
     needs_compaction: bool,
 
+    uncommitted_calls: UncommittedCalls,
+    /// The keyed calls that a volatile actor is handling, each with the messages that repeat it.
+    running_calls: BTreeMap<CallKey, Vec<MessageId>>,
+    settlements: UnwrittenSettlements,
+
     /// As of the start of the current event.
     allowance: MemoryAllowance,
     spill: Option<SpillSelection>,
@@ -153,6 +162,9 @@ impl Activation {
             is_dirty: false,
             is_unused_successor: false,
             needs_compaction: false,
+            uncommitted_calls: UncommittedCalls::default(),
+            running_calls: BTreeMap::new(),
+            settlements: UnwrittenSettlements::default(),
             allowance: MemoryAllowance::default(),
             spill: None,
             duplicate: None,
@@ -241,14 +253,16 @@ impl Activation {
         step: &mut Step,
     ) {
         match request {
-            MailboxRequest::Deliver(envelope) => {
+            MailboxRequest::Deliver(_) | MailboxRequest::DeliverKeyed(_) => {
+                let envelope = request.envelope().expect("the request is a delivery");
                 self.journal.senders.acknowledge(envelope.id.sender, envelope.ack);
                 let must_wait = self.must_wait_for_failures(&envelope, step);
                 let delivery = Delivery { from, envelope, input: body, must_wait };
                 if self.mailbox.deliver(delivery, &self.journal.senders, step) {
-                    self.answer_duplicate(from, envelope.id, step);
+                    self.answer_duplicate(from, &envelope, step);
                 }
             }
+            MailboxRequest::Settle(keys) => self.on_settled(keys, step),
             MailboxRequest::Poll { sender, ack, numbers } => {
                 self.journal.senders.acknowledge(sender, ack);
                 if !numbers.is_empty() {
@@ -261,6 +275,8 @@ impl Activation {
     pub fn tick(&mut self, step: &mut Step) {
         let wall_ms = step.view.wall_ms();
         self.journal.senders.expire(step.view.confirmed_time());
+        self.journal.calls.expire(step.view.confirmed_time());
+        self.journal.calls.age_settled(step.now_ms);
         self.withhold_mail_if_due(step);
         let idle_ms = self.idle_since_ms(step).map(|since| step.now_ms.saturating_sub(since));
         if idle_ms.is_some_and(|idle_ms| u128::from(idle_ms) >= step.limits.idle.as_millis())
@@ -303,6 +319,7 @@ impl Activation {
     fn stop(&mut self, reason: StopReason, step: &mut Step) {
         self.phase = Phase::Stopped;
         self.emit(ActivationEffect::Stop(reason), step);
+        self.uncommitted_calls.withdraw(step);
         self.mailbox.close(None, step);
         self.answer_openers(&OpenOutcome::Retry, step);
         let recipients: BTreeSet<_> = self.journal.outbox().values().map(|it| &it.to).collect();

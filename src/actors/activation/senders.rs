@@ -14,7 +14,7 @@ use crate::retained::{ReplyFile, RetainedOutput, RetainedReply, SpilledOutput};
 const DAY_MS: u64 = 24 * 3600 * 1000;
 /// Every idempotency key is a client, so the oldest are forgotten beyond this number.
 const MAX_CLIENTS: usize = 1 << 16;
-const CLIENT_RETENTION_MS: u64 = DAY_MS;
+pub(super) const CLIENT_RETENTION_MS: u64 = DAY_MS;
 /// At this number of nodes and outboxes, a new outbox waits until the oldest can be forgotten.
 const MAX_INTERNAL_SENDERS: usize = 1 << 20;
 /// An outbox resends its messages even after the cluster has been down for long.

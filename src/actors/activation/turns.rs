@@ -6,6 +6,7 @@ use faasm_wire::actors::failures::MailOrigin;
 use faasm_wire::actors::{JournalEntry, MessageEnvelope, MessageId, MessageKind, SenderId};
 
 use super::failures::{UnawaitedMail, one_way_origin};
+use super::keyed_calls::MailIdentity;
 use super::{Activation, Phase};
 use crate::event::{ActivationEffect, StopReason};
 use crate::message::{ActorPost, ActorReply, Mail, TurnChanges};
@@ -32,6 +33,12 @@ pub(super) struct Turn {
     /// A durable actor's reply, which a trap later in the turn discards.
     reply: Option<(MessageId, ActorReply)>,
     /// What a durable actor keeps if the turn fails.
+    unawaited: Option<UnawaitedMail>,
+}
+
+struct TakenMail {
+    mail: Mail,
+    identity: MailIdentity,
     unawaited: Option<UnawaitedMail>,
 }
 
@@ -88,12 +95,15 @@ impl Activation {
         if !self.may_handle_mail() {
             return;
         }
-        self.apply_new_alarm();
+        self.apply_new_alarm(step);
         while let Some(next) = self.mailbox.peek() {
             let reply = self.automatic_reply(next, step);
             let changes_failed =
                 matches!(next.kind, MessageKind::RetryFailed | MessageKind::DiscardFailed);
             if reply.is_none() && !changes_failed {
+                if self.join_running_call() {
+                    continue;
+                }
                 return;
             }
             let (envelope, input) = self.mailbox.pop().expect("a message is queued");
@@ -105,6 +115,9 @@ impl Activation {
 
     fn automatic_reply(&self, envelope: &MessageEnvelope, step: &Step) -> Option<ActorReply> {
         let (actor, current) = (&self.actor, self.header.generation);
+        if let Some(first) = envelope.key.and_then(|key| self.repeated_reply(key)) {
+            return Some(first);
+        }
         Some(match (envelope.kind, envelope.generation) {
             (MessageKind::Wake(_), _) => ActorReply::new(Ok(0), Bytes::new()),
             (MessageKind::Tombstone, _) => {
@@ -147,7 +160,7 @@ impl Activation {
             return None;
         }
         self.turn.as_ref()?;
-        let (mail, unawaited) = self.take_mail(step);
+        let TakenMail { mail, identity, unawaited } = self.take_mail(step);
         let is_new_alarm =
             mail == Mail::Alarm && !matches!(unawaited, Some(UnawaitedMail::Retry(_)));
         let is_durable = self.is_durable();
@@ -155,6 +168,13 @@ impl Activation {
         turn.has_received = true;
         turn.has_received_alarm |= is_new_alarm;
         turn.unawaited = unawaited.filter(|_| is_durable);
+        if is_durable && step.view.is_finalized() {
+            self.uncommitted_calls.begin_turn(identity);
+        } else if let MailIdentity::Keyed(key) = identity
+            && !is_durable
+        {
+            self.running_calls.insert(key, Vec::new());
+        }
         self.is_unused_successor = false;
         self.is_dirty = !is_durable;
         self.own_mail_was_last = !matches!(mail, Mail::Message { .. });
@@ -164,16 +184,19 @@ impl Activation {
         Some(mail)
     }
 
-    fn take_mail(&mut self, step: &Step) -> (Mail, Option<UnawaitedMail>) {
+    fn take_mail(&mut self, step: &Step) -> TakenMail {
         if !self.own_mail_was_last || self.mailbox.queued_count() == 0 {
             // Retries are finite, whereas an alarm may always be due.
             if let Some(number) = self.due_retry(step) {
-                return (self.retried_mail(number, step), Some(UnawaitedMail::Retry(number)));
+                let (mail, attempts) = self.retried_mail(number, step);
+                let identity = MailIdentity::Retry { number, attempts };
+                return TakenMail { mail, identity, unawaited: Some(UnawaitedMail::Retry(number)) };
             }
-            if self.is_alarm_due(step) {
+            if let Some(at_ms) = self.journal.alarm().filter(|_| self.is_alarm_due(step)) {
                 let origin = MailOrigin::Alarm { is_replaced: false };
                 let alarm = UnawaitedMail::New { origin, trace: self.id.0, input: Bytes::new() };
-                return (Mail::Alarm, Some(alarm));
+                let identity = MailIdentity::Alarm { at_ms, id: self.journal.alarm_id };
+                return TakenMail { mail: Mail::Alarm, identity, unawaited: Some(alarm) };
             }
         }
         let (envelope, input) = self.mailbox.pop().expect("the actor has mail");
@@ -183,7 +206,8 @@ impl Activation {
             trace: context.trace,
             input: input.clone(),
         });
-        (Mail::Message { id, context, input }, unawaited)
+        let identity = MailIdentity::of_message(&envelope);
+        TakenMail { mail: Mail::Message { id, context, input }, identity, unawaited }
     }
 
     pub(super) fn on_replied(&mut self, id: MessageId, reply: ActorReply, step: &mut Step) {
@@ -212,13 +236,14 @@ impl Activation {
         if let Some(UnawaitedMail::Retry(number)) = turn.unawaited {
             self.resolve(number);
         }
-        self.apply_new_alarm();
+        self.apply_new_alarm(step);
         self.journal.is_deleting |= changes.delete;
         if !self.is_durable() {
             debug_assert!(changes.posts.is_empty(), "a volatile actor has no outbox");
             return;
         }
         self.batch.add_turn(changes.image);
+        self.include_calls_in_batch();
         for post in changes.posts {
             self.add_post(post, step);
         }
@@ -250,8 +275,9 @@ impl Activation {
         self.phase = Phase::Releasing(StopReason::Failed);
         let turn = self.turn.take().unwrap_or_default();
         if self.is_durable() && outcome.is_none() {
-            return;
+            return self.uncommitted_calls.end_turn();
         }
+        self.include_calls_in_batch();
         let running = self.mailbox.first_running();
         let kept = turn.unawaited.filter(|_| step.view.is_finalized()).zip(error.clone());
         // An outbox must not keep the message too. Any other sender records the error.
@@ -268,7 +294,7 @@ impl Activation {
         }
         // An alarm that has trapped would trap again at once.
         self.new_alarm = turn.has_received_alarm.then_some(None);
-        self.apply_new_alarm();
+        self.apply_new_alarm(step);
         if let Some((mail, error)) = kept {
             self.keep_failed(mail, error, step);
         }
@@ -281,28 +307,44 @@ impl Activation {
         }
     }
 
-    fn apply_new_alarm(&mut self) {
+    fn include_calls_in_batch(&mut self) {
+        self.uncommitted_calls.end_turn();
+        self.batch.last_turn = self.uncommitted_calls.turns;
+    }
+
+    fn apply_new_alarm(&mut self, step: &Step) {
         let Some(alarm) = self.new_alarm.take() else { return };
         self.journal.set_alarm(alarm);
         if self.is_durable() {
             self.batch.add_entry(JournalEntry::Alarm(alarm));
+            if alarm.is_some() && step.view.is_finalized() {
+                self.journal.alarm_id = step.view.random() as u64;
+                self.batch.add_entry(JournalEntry::AlarmId(self.journal.alarm_id));
+            }
         }
     }
 
     /// Records a running message's outcome. A durable actor's reply then waits for the commit.
     pub(super) fn finish(&mut self, id: MessageId, mut reply: ActorReply, step: &mut Step) {
-        let Some(envelope) = self.mailbox.finish(id) else { return };
-        let entry = self.journal.senders.record(id, envelope.ack, step.view.wall_ms());
+        let Some(&MessageEnvelope { ack, key, .. }) = self.mailbox.finish(id) else { return };
+        let entry = self.journal.senders.record(id, ack, step.view.wall_ms());
         let is_post = matches!(id.sender, SenderId::Outbox(_));
-        match is_post {
-            true => reply = ActorReply::new(reply.result, Bytes::new()),
-            false => self.journal.senders.retain(id, reply.result.clone(), reply.output.clone()),
+        if is_post {
+            reply = ActorReply::new(reply.result, Bytes::new());
+        }
+        let is_retained_by_key = key.is_some_and(|key| self.retain_keyed(key, &reply, step));
+        let is_retained_by_id = !is_post && !is_retained_by_key;
+        if is_retained_by_id {
+            self.journal.senders.retain(id, reply.result.clone(), reply.output.clone());
         }
         if !self.is_durable() {
+            for repeat in key.and_then(|key| self.running_calls.remove(&key)).unwrap_or_default() {
+                self.finish(repeat, reply.clone(), step);
+            }
             return self.mailbox.reply(id, reply, step);
         }
         self.batch.add_entry(entry);
-        if !is_post {
+        if is_retained_by_id {
             let (result, output) = (reply.result.clone(), reply.output.to_vec());
             self.batch.add_entry(JournalEntry::Reply { id, result, output });
         }

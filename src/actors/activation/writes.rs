@@ -42,6 +42,8 @@ pub(super) struct Batch {
     has_turns: bool,
     pub replies: Vec<(MessageId, ActorReply)>,
     pub posts: Vec<u64>,
+    /// The number of its last turn, which settles the calls up to that.
+    pub last_turn: u64,
 }
 
 impl Batch {
@@ -118,6 +120,7 @@ impl Activation {
         if self.journal.is_deleting && self.try_delete_self(step) {
             return;
         }
+        self.write_settlements_if_due(self.batch.size > 0, step);
         if self.batch.size > 0 {
             if self.should_delay_commit(step) {
                 return;
@@ -241,6 +244,7 @@ impl Activation {
             PendingWrite::Commit(batch) => {
                 self.send_replies(batch.replies, step);
                 self.send_posts(batch.posts, step);
+                self.uncommitted_calls.on_committed(batch.last_turn, step);
                 if self.turn.is_some() && self.is_committed() {
                     self.emit(ActivationEffect::Committed, step);
                 }
@@ -253,6 +257,7 @@ impl Activation {
             }
             PendingWrite::Last(reason, batch) => {
                 self.send_replies(batch.replies, step);
+                self.uncommitted_calls.on_committed(batch.last_turn, step);
                 self.stop(reason, step);
             }
         }

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
 use faasm_wire::actors::{
-    ActorId, ActorLocation, ActorReservation, MailboxResponse, MessageContext, MessageEnvelope,
-    MessageId, MessageKind, OpenOutcome, SenderId,
+    ActorId, ActorLocation, ActorReservation, CallKey, MailboxResponse, MessageContext,
+    MessageEnvelope, MessageId, MessageKind, OpenOutcome, SenderId,
 };
 
 pub(crate) use self::route::RouteState;
@@ -21,7 +21,7 @@ pub(crate) use self::stream::Abandonment;
 use self::stream::PendingMessage;
 use crate::event::ActorEffect;
 use crate::message::{ActorPost, ActorReply, MessageWaiter, OutgoingMessage};
-use crate::step::Step;
+use crate::step::{KeyedCall, Step};
 
 pub(crate) struct Router {
     sender: SenderId,
@@ -42,8 +42,9 @@ impl Router {
         self.routes.is_empty()
     }
 
-    pub fn submit(&mut self, message: OutgoingMessage, step: &mut Step) {
-        let OutgoingMessage { function, target, context, waiter, reservation, input } = message;
+    pub fn submit(&mut self, message: OutgoingMessage, key: Option<CallKey>, step: &mut Step) {
+        let OutgoingMessage { function, target, context, waiter, reservation, input, caller: _ } =
+            message;
         let (call, serial) = (context.call, self.index.next_serial());
         let actor = ActorId { function, key: target.key };
         let bypasses = waiter == MessageWaiter::Client
@@ -59,7 +60,7 @@ impl Router {
             return step.effects.push(ActorEffect::Complete { call, reply, served_by: None });
         }
         let (id, kind, generation) = (MessageId { sender, number }, target.kind, target.generation);
-        let envelope = MessageEnvelope { id, after: 0, ack, kind, generation, context };
+        let envelope = MessageEnvelope { id, after: 0, ack, kind, generation, context, key };
         let creates = kind.runs_handler() && !target.must_exist && generation.is_none();
         let create = creates.then_some(reservation);
         self.index.calls.insert(call, (actor.clone(), id));
@@ -71,7 +72,8 @@ impl Router {
     pub fn post(&mut self, activation: CallId, id: MessageId, post: ActorPost, step: &mut Step) {
         let context = MessageContext { call: CallId(step.view.random()), trace: post.trace };
         let kind = MessageKind::Call;
-        let envelope = MessageEnvelope { id, after: 0, ack: 0, kind, generation: None, context };
+        let envelope =
+            MessageEnvelope { id, after: 0, ack: 0, kind, generation: None, context, key: None };
         let (serial, create) = (self.index.next_serial(), Some(ActorReservation::default()));
         let message = PendingMessage::new(envelope, post.input, activation, serial, create);
         self.enqueue(post.to, message, step);
@@ -86,6 +88,20 @@ impl Router {
         if let Some(route) = self.routes.get_mut(actor) {
             route.withdraw(sender);
         }
+    }
+
+    /// Lets the recipient of a committed call drop the reply, as soon as this node has it.
+    pub fn settle(&mut self, keyed: &KeyedCall) {
+        let pending = self.index.calls.get(&keyed.call).map(|(_, id)| *id);
+        if let Some(route) = self.routes.get_mut(&keyed.to) {
+            route.settle(keyed.key, pending);
+        }
+    }
+
+    pub fn withdraw_call(&mut self, call: CallId, step: &mut Step) {
+        let Some((actor, id)) = self.index.calls.remove(&call) else { return };
+        self.routes.get_mut(&actor).expect("a message keeps its route").withdraw_call(id);
+        step.complete_undone(call);
     }
 
     pub fn abandon(&mut self, call: CallId, how: Abandonment, step: &mut Step) {

@@ -7,8 +7,8 @@ use faasm_types::cause::ErrorCause;
 use faasm_types::errno::{ACTOR_NOT_STARTED_PREFIX, CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
 use faasm_wire::actors::{
-    ActorId, ActorLocation, ActorMessage, ActorReservation, MailRejection, MailboxResponse,
-    MessageId, MessageKind, OpenOutcome, SenderId,
+    ActorId, ActorLocation, ActorMessage, ActorReservation, CallKey, MailRejection, MailboxRequest,
+    MailboxResponse, MessageId, MessageKind, OpenOutcome, SenderId,
 };
 
 use super::stream::{Abandonment, MessageStream, PendingMessage, retry_delay_ms};
@@ -25,6 +25,8 @@ const FAILED_START_DELAY_MS: u64 = 5_000;
 /// An actor that inherits a deletion marker's journal increments its `creation`. Any other has a
 /// random one, which is further away than this.
 const MAX_SUCCESSORS: u128 = 1 << 32;
+/// The most keys in one request, which keeps it well below the size limit of an archive.
+const MAX_SETTLED_KEYS: usize = 4_096;
 
 /// What the routes of a node share.
 #[derive(Default)]
@@ -104,6 +106,8 @@ pub(super) struct Route {
     /// When the other node last responded, or began to owe a response.
     heard_ms: u64,
     streams: BTreeMap<SenderId, MessageStream>,
+    /// The calls that the next tick settles. If that is lost, the actor keeps their replies longer.
+    settled: Vec<CallKey>,
 }
 
 impl Route {
@@ -116,6 +120,7 @@ impl Route {
             attempts: 0,
             heard_ms: 0,
             streams: BTreeMap::new(),
+            settled: Vec::new(),
         }
     }
 
@@ -149,9 +154,25 @@ impl Route {
         self.streams.remove(&sender);
     }
 
+    /// `pending` is the call's message, if that has no reply yet.
+    pub fn settle(&mut self, key: CallKey, pending: Option<MessageId>) {
+        match pending {
+            Some(id) => self.stream_of(id).settle_on_reply(id.number),
+            None => self.settled.push(key),
+        }
+    }
+
+    pub fn withdraw_call(&mut self, id: MessageId) {
+        self.stream_of(id).remove(id.number);
+    }
+
+    fn stream_of(&mut self, id: MessageId) -> &mut MessageStream {
+        self.streams.get_mut(&id.sender).expect("a message keeps its stream")
+    }
+
     pub fn abandon(&mut self, id: MessageId, call: CallId, how: Abandonment, step: &mut Step) {
         let location = self.active_location();
-        let stream = self.streams.get_mut(&id.sender).expect("a message keeps its stream");
+        let stream = self.stream_of(id);
         stream.abandon(id.number, call, how, step);
         stream.flush(location, step);
     }
@@ -336,6 +357,7 @@ impl Route {
                 }
                 let Some(message) = stream.on_reply(id.number, step) else { return };
                 self.attempts = 0;
+                self.settled.extend(message.envelope.key.filter(|_| message.is_committed));
                 let is_call = message.envelope.kind.runs_handler();
                 let served_by = self.location.map(|it| (it.owner.node, it.generation));
                 index.complete(message, ActorReply::from_wire(head, body), served_by, step);
@@ -362,6 +384,15 @@ impl Route {
     pub fn tick(&mut self, index: &mut RouteIndex, step: &mut Step) -> bool {
         let location = self.active_location();
         self.streams.retain(|_, stream| stream.tick(location, step));
+        if let Some(to) = location {
+            for keys in std::mem::take(&mut self.settled).chunks(MAX_SETTLED_KEYS) {
+                let request = ActorMessage::ToActivation(
+                    to.activation,
+                    MailboxRequest::Settle(keys.to_vec()),
+                );
+                step.send(to.owner.node, request, Bytes::new());
+            }
+        }
         let silence_ms = step.now_ms.saturating_sub(self.heard_ms);
         let expects_response = !self.streams.is_empty()
             && matches!(self.state, RouteState::Opening { .. } | RouteState::Active);

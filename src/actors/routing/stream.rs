@@ -56,6 +56,8 @@ pub(super) struct PendingMessage {
     pub create: Option<ActorReservation>,
     /// Whether it was submitted by a sender that does not await its outcome.
     pub is_unawaited: bool,
+    /// Whether it is the call of a durable turn that has been committed.
+    pub is_committed: bool,
     /// The number of its deliveries that were not rejected.
     deliveries: u32,
     first_gap_ms: Option<u64>,
@@ -77,6 +79,7 @@ impl PendingMessage {
             serial,
             create,
             is_unawaited: false,
+            is_committed: false,
             deliveries: 0,
             first_gap_ms: None,
             abandoned_ms: 0,
@@ -249,6 +252,11 @@ impl MessageStream {
         }
     }
 
+    pub fn settle_on_reply(&mut self, number: u64) {
+        self.pending.get_mut(&number).expect("an incomplete message is pending").is_committed =
+            true;
+    }
+
     fn cancel(&mut self, number: u64) {
         let message = self.pending.get_mut(&number).expect("the caller has found the message");
         message.envelope.kind = MessageKind::Tombstone;
@@ -269,7 +277,7 @@ impl MessageStream {
     }
 
     /// Removes a message, whose successor then no longer waits for it.
-    fn remove(&mut self, number: u64) -> Option<PendingMessage> {
+    pub fn remove(&mut self, number: u64) -> Option<PendingMessage> {
         let message = self.pending.remove(&number)?;
         self.unsent.remove(&number);
         self.leave_window(number);
@@ -354,7 +362,7 @@ impl MessageStream {
             message.deliveries += 1;
             self.in_flight.insert(number, message.input.len());
             self.in_flight_bytes += message.input.len();
-            let request = MailboxRequest::Deliver(MessageEnvelope { ack, ..message.envelope });
+            let request = MailboxRequest::deliver(MessageEnvelope { ack, ..message.envelope });
             let request = ActorMessage::ToActivation(to.activation, request);
             step.send(to.owner.node, request, message.input.clone());
         }

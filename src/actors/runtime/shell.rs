@@ -19,7 +19,7 @@ use faasm_net::Net;
 use faasm_records::Invoker;
 use faasm_types::errno::CallError;
 use faasm_types::id::{CallId, FunctionKey, NodeId};
-use faasm_wire::actors::{ActorId, ActorReservation, MessageContext};
+use faasm_wire::actors::{ActorId, ActorMode, ActorReservation, MessageContext, MessageKind};
 use faasm_wire::protocol::PROTOCOL_0_5;
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
@@ -38,7 +38,8 @@ use super::view::ShellView;
 use crate::routing::RouteState;
 use crate::{
     ActivationEffect, ActorEffect, ActorEvent, ActorLimits, ActorNode, ActorReply, ClusterContext,
-    DeadLetterEvent, EvictionScope, MessageWaiter, OutgoingMessage, SpilledOutput, StopReason,
+    DeadLetterEvent, DurableCaller, EvictionScope, MessageWaiter, OutgoingMessage, SpilledOutput,
+    StopReason,
 };
 
 /// Guests can cause warnings, and must not flood the node's log.
@@ -260,6 +261,23 @@ impl ActorShell {
         }
     }
 
+    /// A message with an idempotency key of its own needs no other.
+    fn durable_caller(&self, spec: &CallSpec) -> Option<DurableCaller> {
+        let target = spec.role.target().filter(|_| spec.ancestors[..] == [spec.tree.root])?;
+        if target.kind != MessageKind::Call || target.sequence.is_some() {
+            return None;
+        }
+        let caller = self.calls.live(spec.tree.root)?;
+        // The instances of an upgrade have no turns, and no activation.
+        let has_had_turn = caller.spec.role.activation()?.turn().number > 0;
+        (has_had_turn && caller.spec.entry.settings.actor == Some(ActorMode::Durable)).then(|| {
+            DurableCaller {
+                activation: spec.tree.root,
+                input_hash: blake3::hash(&spec.input).into(),
+            }
+        })
+    }
+
     /// Adds to the timeout of a message what it has probably waited for.
     fn explain_timeout(&self, node: &ActorNode, spec: &CallSpec, error: CallError) -> CallError {
         let Some(shortage) = self.shortages.recent(&spec.key.user) else { return error };
@@ -314,6 +332,7 @@ impl ActorPort for ActorShell {
             waiter: waiter_of(&live),
             reservation: spec.actor_reservation(),
             input,
+            caller: self.durable_caller(spec),
         });
         let mut tables = self.tables.lock();
         tables.messages.insert(spec.call, live);

@@ -10,7 +10,7 @@ use faasm_types::id::{CallId, NodeId};
 use faasm_util::clock;
 use faasm_wire::actors::requests::{ActorRequest, ActorResponse};
 use faasm_wire::actors::transport::ActorFrame;
-use faasm_wire::actors::{ActorMessage, MailRejection, MailboxRequest, MailboxResponse};
+use faasm_wire::actors::{ActorMessage, MailRejection, MailboxResponse};
 use faasm_wire::{MalformedMessage, decode};
 use parking_lot::Mutex;
 
@@ -135,7 +135,9 @@ impl Inbound for ActorService {
         self.shell.calls.clock.observe(frame.clock);
         let whole = self.partial.lock().entry(from.node).or_default().push(from.link, frame, body);
         let Some((message, mut body)) = whole else { return Ok(()) };
-        if let ActorMessage::ToActivation(id, MailboxRequest::Deliver(envelope)) = &message {
+        if let ActorMessage::ToActivation(id, request) = &message
+            && let Some(envelope) = request.envelope()
+        {
             let Some(input) = self.shell.charge(*id, body) else {
                 let full = MailboxResponse::Rejected(envelope.id, MailRejection::Full);
                 let response = ActorMessage::FromActivation(*id, full);

@@ -42,6 +42,7 @@ fn send_burst(world: &mut World, node: NodeId) {
             8..18 => Action::Post(world.pick(&ACTORS)),
             18..22 if key.ends_with('x') => Action::DeleteSelf,
             22..28 if key.ends_with('x') => Action::AddToExisting(None),
+            29..40 if key == "d1" => Action::Pay,
             28 => Action::RetryFailed,
             _ => Action::Add,
         };

@@ -52,6 +52,8 @@ pub enum Action {
     DeleteSelf,
     Upgrade,
     Wake(u64),
+    /// Calls `d2` twice, with inputs that depend only on the message.
+    Pay,
     /// Retries all dead letters.
     RetryFailed,
 }
@@ -79,6 +81,8 @@ pub struct Workload {
     pub calls: BTreeMap<CallId, (NodeId, usize)>,
     /// The tokens of each sender to each actor.
     streams: BTreeMap<(Source, ActorId), Vec<usize>>,
+    /// The token of each call of [`Action::Pay`] that has not completed.
+    pub payments: BTreeMap<CallId, u64>,
     pub save_hook_traps: bool,
     /// The probability that a durable handler of an alarm or a one-way message traps.
     pub outage_percent: u64,
@@ -90,6 +94,8 @@ pub struct Workload {
     /// The token of a message whose changes exceed the quota.
     pub oversized: Option<u64>,
     pub rejected_writes: usize,
+    /// The tokens in those writes, whose messages may have failed.
+    pub rejected_tokens: BTreeSet<u64>,
 }
 
 impl World {
@@ -171,6 +177,7 @@ impl World {
             waiter: message.waiter,
             reservation: ActorReservation::default(),
             input,
+            caller: None,
         };
         self.workload.calls.insert(call, (node, token));
         self.handle(node, ActorEvent::Submit(message));
@@ -191,6 +198,9 @@ impl World {
     }
 
     pub fn complete(&mut self, call: CallId, reply: ActorReply) {
+        if let Some(payment) = self.workload.payments.remove(&call) {
+            return self.check_payment(payment, &reply);
+        }
         let (_, token) = self.workload.calls.remove(&call).expect("a call completed twice");
         let message = &self.workload.messages[token];
         let position = decode_memory(&reply.output).pop().unwrap_or(0);

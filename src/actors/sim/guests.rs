@@ -4,18 +4,25 @@
 use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
-use faasm_wire::actors::{ActorHeader, ActorId, ActorMode, MessageId};
+use faasm_wire::actors::{
+    ActorHeader, ActorId, ActorMode, ActorReservation, ActorTarget, MessageContext, MessageId,
+};
 use faasm_wire::consensus::SessionId;
 
 use super::clients::{Action, Source, actor, mode_of};
 use super::spill::reply_read;
 use super::world::{PlantedBug, World};
 use crate::{
-    ActivationEffect, ActivationEvent, ActorEvent, ActorPost, ActorReply, Mail, TurnChanges,
+    ActivationEffect, ActivationEvent, ActorEvent, ActorPost, ActorReply, DurableCaller, Mail,
+    MessageWaiter, OutgoingMessage, TurnChanges,
 };
 
 /// Marks the token of the alarm or one-way message that the message with the other bits has caused.
 pub const FOLLOW_UP: u64 = 1 << 32;
+/// Marks the tokens of the two calls that the message with the other bits has caused.
+pub const PAYMENTS: [u64; 2] = [1 << 33, 1 << 34];
+/// A guest waits this often for its payments. They may then outlive its turn.
+const PAYMENT_WAITS: u32 = 20;
 /// How often a guest checks the message that it awaits. It divides a second.
 const AWAIT_INTERVAL_MS: u64 = 100;
 
@@ -182,6 +189,7 @@ impl World {
             }
             Action::DeleteSelf => shell.changes.delete = true,
             Action::Sleep(time) => return self.on_guest(id, time, move |world| world.end_turn(id)),
+            Action::Pay => return self.pay(id, token),
             Action::Ask([next, rest @ ..]) => {
                 let token = self.create(Source::Node(node), &actor(next), Action::Ask(rest));
                 let call = self.submit_on(node, token);
@@ -193,6 +201,45 @@ impl World {
         // A volatile turn may take further mail, and a durable one must find none.
         let next = if self.between(0..3) == 0 { Self::receive } else { Self::end_turn };
         self.on_guest(id, self.between(0..3), move |world| next(world, id));
+    }
+
+    /// Like every effect, the calls wait until the earlier turns are committed.
+    fn pay(&mut self, id: CallId, token: u64) {
+        let node = self.shells[&id].node;
+        if !self.nodes[&node].machine.as_ref().unwrap().is_committed(id) {
+            return self.on_guest(id, 5, move |world| world.pay(id, token));
+        }
+        let calls = PAYMENTS.map(|mark| {
+            let call = CallId(self.random_id());
+            let input = encode_memory(&[token | mark]);
+            let caller = DurableCaller { activation: id, input_hash: blake3::hash(&input).into() };
+            let ActorId { function, key } = actor("d2");
+            self.workload.payments.insert(call, token | mark);
+            self.handle(
+                node,
+                ActorEvent::Submit(OutgoingMessage {
+                    function,
+                    target: ActorTarget::new(key),
+                    context: MessageContext { call, trace: 0 },
+                    waiter: MessageWaiter::Guest,
+                    reservation: ActorReservation::default(),
+                    input,
+                    caller: Some(caller).filter(|_| self.bug != Some(PlantedBug::OmitsCallKeys)),
+                }),
+            );
+            call
+        });
+        self.await_payments(id, calls[1], PAYMENT_WAITS);
+    }
+
+    fn await_payments(&mut self, id: CallId, last: CallId, waits: u32) {
+        self.on_guest(id, AWAIT_INTERVAL_MS, move |world| {
+            if waits > 0 && world.workload.payments.contains_key(&last) {
+                world.await_payments(id, last, waits - 1);
+            } else {
+                world.end_turn(id);
+            }
+        });
     }
 
     fn await_reply(&mut self, id: CallId, call: CallId, waited: u64) {

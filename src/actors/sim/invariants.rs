@@ -6,10 +6,10 @@ use faasm_types::id::CallId;
 use faasm_wire::actors::{ActorId, ActorMode};
 
 use super::clients::{Action, SimMessage, Source, actor, is_deletable, mode_of};
-use super::guests::FOLLOW_UP;
+use super::guests::{FOLLOW_UP, PAYMENTS, decode_memory};
 use super::store::StoredActor;
 use super::world::World;
-use crate::MessageWaiter;
+use crate::{ActorReply, MessageWaiter};
 
 /// How long a healed cluster may take to answer everything and to hibernate all actors.
 const SETTLE_SECONDS: u64 = 150;
@@ -47,6 +47,12 @@ impl World {
         self.check_single_activation(id);
         let (shell, messages) = (&self.shells[&id], &self.workload.messages);
         self.check_once(&shell.memory, token);
+        if token & PAYMENTS[1] != 0 {
+            let first = token ^ PAYMENTS[1] ^ PAYMENTS[0];
+            let was_handled =
+                shell.memory.contains(&first) || self.workload.rejected_tokens.contains(&first);
+            assert!(was_handled, "the calls of {token:#x} are out of order");
+        }
         let message = messages.get(token as usize);
         if let Some(message) = message {
             assert_eq!(message.actor, shell.actor);
@@ -70,6 +76,15 @@ impl World {
         } else if self.nodes[&shell.node].machine.as_ref().unwrap().is_committed(id) {
             let stored = &self.store[&shell.actor].memory;
             assert_eq!(*stored, shell.memory, "a turn is visible before its commit");
+        }
+    }
+
+    /// Every run of a turn gets the reply to its first call.
+    pub fn check_payment(&self, token: u64, reply: &ActorReply) {
+        if reply.result.is_ok() {
+            let position = decode_memory(&reply.output)[0] as usize;
+            let stored = self.store[&actor("d2")].memory.get(position);
+            assert_eq!(stored, Some(&token), "a reply left before its commit");
         }
     }
 

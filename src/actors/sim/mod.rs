@@ -108,6 +108,11 @@ fn a_volatile_actor_that_rewinds_is_found() {
 }
 
 #[test]
+fn a_turn_that_repeats_its_calls_is_found() {
+    assert_detected(PlantedBug::OmitsCallKeys, &["twice"]);
+}
+
+#[test]
 fn an_alarm_without_a_wake_up_is_found() {
     assert_detected(PlantedBug::SchedulesNoWake, &["never fired", "one-way messages"]);
 }

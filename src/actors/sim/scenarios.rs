@@ -3,10 +3,11 @@
 use faasm_actor_store::DELETED_GENERATION;
 use faasm_types::errno::Errno;
 use faasm_types::id::NodeId;
+use faasm_wire::actors::JournalEntry;
 use faasm_wire::actors::failures::MailOrigin;
 
 use super::clients::{Action, Source, actor};
-use super::guests::FOLLOW_UP;
+use super::guests::{FOLLOW_UP, PAYMENTS};
 use super::world::{LEASE_MS, NODES, PlantedBug, World};
 use crate::{ActorEvent, MessageWaiter, RetryPolicy};
 
@@ -48,6 +49,13 @@ impl World {
         self.workload.messages[token].waiter = waiter;
         self.submit(token);
         token
+    }
+
+    /// Places the actors that `run` activates on `node`.
+    fn placing_on(&mut self, node: NodeId, run: impl FnOnce(&mut Self)) {
+        self.placement = Some(node);
+        run(self);
+        self.placement = None;
     }
 
     fn owner(&self, key: &str) -> Option<NodeId> {
@@ -399,4 +407,26 @@ fn at_the_limit_dead_letters_are_dropped_unless_the_actor_has_retries() {
         assert_eq!((counts.dead_letters, counts.dropped), (1_024, dropped));
         assert_eq!(world.store[&actor("d2")].backlog().counts.outbox, outbox);
     }
+}
+
+#[test]
+fn a_turn_that_runs_again_gets_the_first_replies_and_leaves_none_behind() {
+    let mut world = cluster();
+    for (key, node) in [("d2", NODES[1]), ("d1", NODES[2])] {
+        world.placing_on(node, |world| assert_eq!(world.call(key, Action::Add), Ok(0)));
+    }
+    let pay = world.send(SENDER, "d1", Action::Pay);
+    world.run_for(90);
+    let paid = [0, pay as u64 | PAYMENTS[0], pay as u64 | PAYMENTS[1]];
+    assert_eq!(world.store[&actor("d2")].memory, paid);
+    world.restart(NODES[2], 10_000);
+    assert_eq!(world.outcome(pay), Ok(1));
+    world.settle();
+    assert_eq!(world.store[&actor("d2")].memory, paid);
+    let last = world.store[&actor("d2")].journal.last().unwrap();
+    let entries: Vec<JournalEntry> = faasm_wire::decode("journal", last).unwrap();
+    assert!(
+        matches!(&entries[..], [JournalEntry::Settled(keys)] if keys.len() == 2),
+        "{entries:?}"
+    );
 }

@@ -92,6 +92,9 @@ impl World {
                 false => ActorStoreError::Quota("injected".into()),
             };
             self.workload.rejected_writes += 1;
+            if let StoredChange::Append { image, .. } = &write.change {
+                self.workload.rejected_tokens.extend(decode_memory(&image.concat()));
+            }
             let failure = WriteFailure::Rejected(error.into());
             return self.respond(id, ActivationEvent::Written(Err(failure)));
         }

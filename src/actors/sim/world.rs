@@ -37,6 +37,7 @@ pub enum PlantedBug {
     AdmitsGaps,
     KeepsStaleCheckpoint,
     SchedulesNoWake,
+    OmitsCallKeys,
 }
 
 #[derive(Default)]
@@ -77,6 +78,8 @@ pub struct World {
     /// That of each node, in bytes.
     pub memory_capacity: u64,
     pub retry_policy: RetryPolicy,
+    /// The node for new activations, in place of a random one.
+    pub placement: Option<NodeId>,
 }
 
 impl World {
@@ -102,6 +105,7 @@ impl World {
             limits,
             memory_capacity: u64::MAX,
             retry_policy: RetryPolicy::default(),
+            placement: None,
         };
         NODES.into_iter().for_each(|node| world.restart(node, 0));
         world.run_for(1);
@@ -253,7 +257,7 @@ impl World {
         let owner = self.live_owner(&actor).filter(|_| !self.is_faulty());
         let found = match self.is_isolated(node) {
             true => Err(CallError::new(Errno::Unavailable, "no quorum")),
-            false => Ok(owner.unwrap_or_else(|| self.pick(&NODES))),
+            false => Ok(owner.or(self.placement).unwrap_or_else(|| self.pick(&NODES))),
         };
         let event = ActorEvent::Located(actor, found);
         self.on_node(node, self.latency(), move |world| world.handle(node, event));
