@@ -12,7 +12,7 @@ use tokio::task::{JoinError, JoinHandle};
 
 use crate::error::ActorStoreError;
 use crate::header::HEADER_BYTES;
-use crate::record::{ActorRecord, PREFIX_BYTES, RecordCodec, decode_prefix};
+use crate::record::{ActorRecord, PREFIX_BYTES, RecordCodec, RecordKind, decode_prefix};
 use crate::store::{ActorStore, state_key};
 use crate::stored::StoredActor;
 
@@ -122,6 +122,15 @@ impl RecordReader {
         };
         let invalid = || ActorStoreError::Damaged(actor.id.clone(), "a record is invalid");
         codec.decode(flags, start, body).map(Some).ok_or_else(invalid)
+    }
+
+    /// The remaining records of one kind.
+    pub async fn collect(mut self, kind: RecordKind) -> Result<Vec<Bytes>, ActorStoreError> {
+        let mut records = Vec::new();
+        while let Some(record) = self.next().await? {
+            records.extend((record.kind == kind).then_some(record.bytes));
+        }
+        Ok(records)
     }
 
     /// The next `len` bytes, which are copied only if they span fragments.

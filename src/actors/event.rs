@@ -71,8 +71,11 @@ pub enum ActivationEvent {
     Read(Result<Option<(ActorHeader, ActorMode)>, CallError>),
     /// The response to [`ActivationEffect::Write`].
     Written(Result<WriteReceipt, WriteFailure>),
-    /// The response to [`ActivationEffect::Start`], with the stored journal records in order.
+    /// The response to [`ActivationEffect::Start`] or [`ActivationEffect::ReadJournal`], with the
+    /// stored journal records in order.
     Started(Result<Vec<Bytes>, CallError>),
+    /// The response to [`ActivationEffect::Export`].
+    Exported(Result<Bytes, CallError>),
     /// The response to [`ActivationEffect::Spill`].
     Spilled(Result<Arc<dyn ReplyFile>, CallError>),
     /// The response to [`ActivationEffect::ReadReply`].
@@ -145,8 +148,8 @@ pub enum DeadLetterEvent {
     Deleted(u32),
 }
 
-/// An activation has at most one `Read`, `Write` or `Start` in flight, and independently of
-/// that at most one `Spill` and one `ReadReply`.
+/// An activation has at most one `Read`, `Write`, `Start`, `ReadJournal` or `Export` in flight, and
+/// independently of that at most one `Spill` and one `ReadReply`.
 #[derive(Debug, PartialEq)]
 pub enum ActivationEffect {
     /// Reads the actor's header. This is the first effect of every activation, and may recur.
@@ -155,6 +158,12 @@ pub enum ActivationEffect {
     Write(ActorWrite),
     /// Reads the records, and restores an instance from the image records among them, if any.
     Start(ActorHeader),
+    /// Shortens the run-time limit for the hooks of the start in flight.
+    HurryStart,
+    /// Follows a failed start. The activation continues without an instance.
+    ReadJournal,
+    /// Obtains the output of the save hook. The stored actor is up to date, and no turn runs.
+    Export,
     /// Writes the outputs of retained replies to one file on the node's disk, in this order.
     Spill(Vec<Bytes>),
     /// Reads one of those outputs for a duplicate.
@@ -206,13 +215,24 @@ pub enum StoredChange {
         journal: JournalCheckpoint,
     },
     /// Like `Checkpoint`, with the image of an instance of the current version that has loaded
-    /// what this instance saves. The activation ends if the write succeeds.
+    /// the source. The activation ends if the write succeeds, and may lose its instance otherwise.
     Upgrade {
         journal: JournalCheckpoint,
+        source: UpgradeSource,
     },
     /// Replaces all records with these, so that the next instance starts empty.
     Reset {
         journal: JournalCheckpoint,
     },
     Delete,
+}
+
+/// What the new instance of an upgrade loads.
+#[derive(Debug, PartialEq)]
+pub enum UpgradeSource {
+    /// What the actor saves. See `MessageKind::ForcedUpgrade`.
+    Own {
+        is_forced: bool,
+    },
+    Imported(Bytes),
 }

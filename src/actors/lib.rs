@@ -37,7 +37,7 @@ mod view;
 pub use self::activation::StoredBacklog;
 pub use self::event::{
     ActivationEffect, ActivationEvent, ActorEffect, ActorEvent, ActorWrite, DeadLetterEvent,
-    EvictionScope, StopReason, StoredChange, WriteFailure, WriteReceipt,
+    EvictionScope, StopReason, StoredChange, UpgradeSource, WriteFailure, WriteReceipt,
 };
 pub use self::journal_records::JournalCheckpoint;
 pub use self::message::{

@@ -97,6 +97,11 @@ impl ActorNode {
         self.activations.get(&activation).is_some_and(|it| it.is_committed())
     }
 
+    /// Whether the upgrade in flight must no longer be committed, because its sender has given up.
+    pub fn is_upgrade_cancelled(&self, activation: CallId) -> bool {
+        self.activations.get(&activation).is_none_or(|it| it.is_upgrade_cancelled())
+    }
+
     pub fn outbox_capacity(&self, activation: CallId, view: &dyn ClusterContext) -> OutboxCapacity {
         let step = Step::new(self.me, self.limits, view);
         self.activations.get(&activation).map(|it| it.outbox_capacity(&step)).unwrap_or_default()
@@ -187,11 +192,13 @@ impl ActorNode {
 
     /// A correct node never sends an invalid address, so such a message is dropped.
     fn on_message(&mut self, from: NodeId, message: ActorMessage, body: Bytes, step: &mut Step) {
+        let is_for_maintenance = matches!(message, ActorMessage::OpenForMaintenance { .. });
         match message {
-            ActorMessage::Open { actor, request, create } => {
+            ActorMessage::Open { actor, request, create }
+            | ActorMessage::OpenForMaintenance { actor, request, create } => {
                 let Ok(actor) = actor.parse() else { return };
                 let id = self.activate(actor, Purpose::Serve { create }, step);
-                self.update(id, step, |it, _| it.on_open(from, request));
+                self.update(id, step, |it, _| it.on_open(from, request, is_for_maintenance));
             }
             ActorMessage::Opened { actor, request, outcome } => {
                 let Ok(actor) = actor.parse() else { return };

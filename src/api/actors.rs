@@ -140,3 +140,10 @@ pub struct DeletedActorView {
 fn is_zero(count: &u64) -> bool {
     *count == 0
 }
+
+/// The response to the import of an actor's state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ActorImportView {
+    /// The size of the state that the load hook has accepted.
+    pub imported_bytes: u64,
+}

@@ -52,7 +52,7 @@ pub struct LiveCall {
     /// Identifies it to the scheduler, once it has started.
     ticket: OnceLock<Ticket>,
     /// The most memory that its instance has reported, in bytes.
-    pub(super) peak_memory: AtomicU64,
+    pub peak_memory: AtomicU64,
 }
 
 /// Releasing a permit can start other calls, so permits are never dropped under the lock.
@@ -324,6 +324,7 @@ impl LiveCall {
     pub(super) fn expiry_reason(&self, now: Instant) -> Option<TerminationReason> {
         let limit = Duration::from_millis(self.spec.entry.limits.run_ms);
         if let Some(activation) = self.spec.role.activation() {
+            let limit = activation.run_limit(limit);
             let is_exempt = self.control.is_exempt_from_run_limit(limit);
             let limit = if is_exempt { Duration::MAX } else { limit };
             let reason = activation.expire(now, limit, &self.control.platform_waits);

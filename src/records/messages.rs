@@ -108,6 +108,14 @@ impl SentMessage {
         self.fetch(&outcome).await
     }
 
+    /// Like [`Self::reply`], for a confidential output.
+    pub async fn reply_without_record(self) -> Result<FinishedCall, CallError> {
+        let running = &self.awaited.running;
+        let outcome = running.wait_for_outcome().await;
+        running.settle(Some(outcome.clone()));
+        Ok(self.fetch(&outcome).await?.0)
+    }
+
     async fn fetch(&self, outcome: &CallOutcome) -> Result<(FinishedCall, Bytes), CallError> {
         let running = &self.awaited.running;
         let (spec, payloads) = (&running.root.spec, &running.records.calls.payloads);

@@ -252,11 +252,27 @@ pub enum MessageKind {
     RetryFailed,
     /// Deletes failed mail, with the same input and output.
     DiscardFailed,
+    /// Like `Upgrade`, even if a failure would cost the actor what hibernation does not keep.
+    ForcedUpgrade,
+    /// The output is that of the save hook.
+    Export,
+    /// An upgrade whose load hook gets the input. It can create the actor.
+    Import,
 }
 
 impl MessageKind {
     pub fn runs_handler(self) -> bool {
         matches!(self, Self::Call | Self::OneWay)
+    }
+
+    /// Whether it runs the save or the load hook, between two turns.
+    pub fn runs_hooks(self) -> bool {
+        matches!(self, Self::Upgrade | Self::ForcedUpgrade | Self::Export | Self::Import)
+    }
+
+    /// Whether an actor takes it even if its instance fails to start.
+    pub fn is_maintenance(self) -> bool {
+        self.runs_hooks() || matches!(self, Self::RetryFailed | Self::DiscardFailed)
     }
 }
 
@@ -382,6 +398,13 @@ pub enum ActorMessage {
     ToActivation(CallId, MailboxRequest),
     FromActivation(CallId, MailboxResponse),
     Probe(Box<DeadlockProbe>),
+    /// Like `Open`, for a message that [needs no instance](MessageKind::is_maintenance). Requires
+    /// protocol version 14.
+    OpenForMaintenance {
+        actor: ActorAddress,
+        request: u64,
+        create: Option<ActorReservation>,
+    },
 }
 
 /// An activation, with the fields of the header that it has claimed.

@@ -151,6 +151,12 @@ impl Mailbox {
         self.queue.front().map(|id| &self.admitted[id].envelope)
     }
 
+    /// The input of the message that [`Self::peek`] returns.
+    pub fn next_input(&self) -> Bytes {
+        let input = self.queue.front().and_then(|id| self.admitted[id].input.clone());
+        input.expect("a message is queued")
+    }
+
     /// Takes the next message, which is then running.
     pub fn pop(&mut self) -> Option<(MessageEnvelope, Bytes)> {
         let id = self.queue.pop_front()?;

@@ -11,6 +11,7 @@
 //! | `keyed_calls`, `call_table` | what the calls of a turn get if it runs again |
 //! | `failures`, `failure_table` | what becomes of one-way messages and alarms that fail |
 //! | `duplicates` | what a repeated message gets |
+//! | `maintenance` | upgrades, exports and imports, also of an actor that fails to start |
 //! | `memory` | when replies are spilled, and what waits for memory |
 //! | `deletion` | what remains of an actor that deletes itself |
 
@@ -22,6 +23,7 @@ mod failures;
 mod journal;
 mod keyed_calls;
 mod mailbox;
+mod maintenance;
 mod memory;
 mod ownership;
 mod senders;
@@ -68,6 +70,7 @@ pub(crate) enum Purpose {
 enum PendingOperation {
     Read,
     Start,
+    Export,
     Write(PendingWrite),
 }
 
@@ -95,6 +98,11 @@ pub(crate) struct Activation {
     is_owner: bool,
     /// The latest `Open` request of each node that waits for the instance.
     openers: BTreeMap<NodeId, u64>,
+    /// Those of these nodes that have a message for which no instance is needed.
+    maintainers: BTreeSet<NodeId>,
+    is_start_hurried: bool,
+    /// Whether its instance has failed to start, so that it serves only such messages.
+    is_without_instance: bool,
     /// The only request that arrived before the header was read.
     first_opener: Option<(NodeId, u64)>,
     /// The nodes that may have cached this location.
@@ -117,6 +125,8 @@ pub(crate) struct Activation {
     is_dirty: bool,
     /// Whether it has replaced a deletion marker, and has handled nothing but duplicates.
     is_unused_successor: bool,
+    /// Whether it has created the actor without such a marker, and no handler has run.
+    is_new: bool,
     needs_compaction: bool,
 
     uncommitted_calls: UncommittedCalls,
@@ -149,6 +159,9 @@ impl Activation {
             mode: ActorMode::Volatile,
             is_owner: false,
             openers: BTreeMap::new(),
+            maintainers: BTreeSet::new(),
+            is_start_hurried: false,
+            is_without_instance: false,
             first_opener: None,
             routes: BTreeSet::new(),
             mailbox: Mailbox::new(id),
@@ -161,6 +174,7 @@ impl Activation {
             next_commit_ms: 0,
             is_dirty: false,
             is_unused_successor: false,
+            is_new: false,
             needs_compaction: false,
             uncommitted_calls: UncommittedCalls::default(),
             running_calls: BTreeMap::new(),
@@ -213,7 +227,10 @@ impl Activation {
         match self.phase {
             Phase::Stopped => {}
             _ if !self.is_owner => self.read_header(step),
-            Phase::Claiming => self.start(step),
+            Phase::Claiming => {
+                self.start(step);
+                self.hurry_start_if_needed(step);
+            }
             Phase::Serving => {
                 self.announce(step);
                 self.handle_without_instance(step);
@@ -222,6 +239,9 @@ impl Activation {
                 self.handle_without_instance(step);
                 self.spill_if_needed(step);
                 self.offer_mail(step);
+                if self.is_without_instance {
+                    self.end_maintenance_if_done(step);
+                }
             }
             Phase::Releasing(reason) => self.release(reason, step),
         }
@@ -233,6 +253,7 @@ impl Activation {
             ActivationEvent::Read(stored) => self.on_read(stored, step),
             ActivationEvent::Written(result) => self.on_written(result, step),
             ActivationEvent::Started(records) => self.on_started(records, step),
+            ActivationEvent::Exported(saved) => self.on_exported(saved, step),
             ActivationEvent::Spilled(file) => self.on_spilled(file, step),
             ActivationEvent::ReplyRead(output) => self.on_reply_read(output, step),
             ActivationEvent::Replied(id, reply) => self.on_replied(id, reply, step),
@@ -256,7 +277,8 @@ impl Activation {
             MailboxRequest::Deliver(_) | MailboxRequest::DeliverKeyed(_) => {
                 let envelope = request.envelope().expect("the request is a delivery");
                 self.journal.senders.acknowledge(envelope.id.sender, envelope.ack);
-                let must_wait = self.must_wait_for_failures(&envelope, step);
+                let must_wait = self.must_wait_for_failures(&envelope, step)
+                    || self.must_wait_for_instance(&envelope);
                 let delivery = Delivery { from, envelope, input: body, must_wait };
                 if self.mailbox.deliver(delivery, &self.journal.senders, step) {
                     self.answer_duplicate(from, &envelope, step);
@@ -300,7 +322,7 @@ impl Activation {
     pub fn may_hibernate(&self, step: &Step) -> bool {
         let has_mail = !self.mailbox.is_empty() || self.duplicate.is_some();
         let is_quiet = self.turn.is_none() && self.operation.is_none() && !has_mail;
-        let is_serving = self.phase == Phase::Serving && self.is_owner;
+        let is_serving = self.phase == Phase::Serving && self.is_owner && !self.is_without_instance;
         is_quiet && is_serving && self.next_hibernation_ms <= step.now_ms
     }
 

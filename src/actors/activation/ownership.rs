@@ -24,7 +24,10 @@ use crate::step::Step;
 const READ_INTERVAL_MS: u64 = 40;
 
 impl Activation {
-    pub fn on_open(&mut self, from: NodeId, request: u64) {
+    pub fn on_open(&mut self, from: NodeId, request: u64, is_for_maintenance: bool) {
+        if is_for_maintenance {
+            self.maintainers.insert(from);
+        }
         if self.next_read_ms == 0 {
             self.first_opener = Some((from, request));
         }
@@ -47,14 +50,20 @@ impl Activation {
 
     /// Tells the waiting nodes that they can send.
     pub(super) fn announce(&mut self, step: &mut Step) {
+        let maintainers = std::mem::take(&mut self.maintainers);
         if self.openers.is_empty() {
             return;
         }
+        // Without an instance, the others wait for the next activation.
+        let must_wait =
+            |node: &NodeId, _: &mut u64| self.is_without_instance && !maintainers.contains(node);
+        let waiting = self.openers.extract_if(.., must_wait).collect();
         self.routes.extend(self.openers.keys());
         let ActorHeader { owner, creation, generation, .. } = self.header;
         let owner = owner.expect("a claimed header has an owner");
         let location = ActorLocation { activation: self.id, owner, creation, generation };
         self.answer_openers(&OpenOutcome::Active(location), step);
+        self.openers = waiting;
     }
 
     pub(super) fn has_tried_to_claim(&self) -> bool {
@@ -137,6 +146,7 @@ impl Activation {
                 // A consecutive number tells routes that the journal continues.
                 let successor = marker.map(|marker| marker.creation.wrapping_add(1));
                 self.is_unused_successor = successor.is_some();
+                self.is_new = successor.is_none();
                 let creation = successor.unwrap_or_else(|| step.view.random());
                 ActorHeader { creation, generation: 1, reservation, ..ActorHeader::default() }
             }
@@ -187,7 +197,11 @@ impl Activation {
             return self.release(StopReason::NotStarted, step);
         }
         self.operation = Some(PendingOperation::Start);
-        self.emit(ActivationEffect::Start(self.header), step);
+        if self.is_without_instance {
+            self.emit(ActivationEffect::ReadJournal, step);
+        } else {
+            self.emit(ActivationEffect::Start(self.header), step);
+        }
     }
 
     pub(super) fn on_started(&mut self, records: Result<Vec<Bytes>, CallError>, step: &mut Step) {
@@ -204,11 +218,19 @@ impl Activation {
                 self.has_journal = true;
                 self.send_posts(self.journal.outbox().keys().copied(), step);
             }
+            Err(error) if self.may_serve_without_instance(&error) => {
+                self.is_without_instance = true;
+                self.warn("activate", error, step);
+            }
             Err(error) => {
                 self.phase = Phase::Releasing(StopReason::NotStarted);
                 self.report_failure(error, step);
             }
         }
+    }
+
+    fn may_serve_without_instance(&self, error: &CallError) -> bool {
+        !self.is_without_instance && !self.maintainers.is_empty() && !is_transient(error)
     }
 
     /// Stops without releasing the header.

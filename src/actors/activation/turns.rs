@@ -48,7 +48,7 @@ impl Activation {
         self.journal.is_deleting
             || (self.must_leave(step) && !self.has_stalled_handlers(step))
             || self.must_compact(step)
-            || self.is_upgrade_next()
+            || self.is_hook_next()
     }
 
     fn has_stalled_handlers(&self, step: &Step) -> bool {
@@ -67,10 +67,6 @@ impl Activation {
         }
     }
 
-    pub(super) fn is_upgrade_next(&self) -> bool {
-        self.mailbox.peek().is_some_and(|next| next.kind == MessageKind::Upgrade)
-    }
-
     /// A commit must not include anything that follows an unfinished durable turn.
     fn may_handle_mail(&self) -> bool {
         let has_received = self.turn.as_ref().is_some_and(|turn| turn.has_received);
@@ -86,6 +82,7 @@ impl Activation {
             || self.is_alarm_due(step)
             || self.due_retry(step).is_some())
             && self.may_handle_mail()
+            && !self.is_without_instance
             && !self.must_yield(step)
             && !self.waits_for_memory()
     }
@@ -176,6 +173,7 @@ impl Activation {
             self.running_calls.insert(key, Vec::new());
         }
         self.is_unused_successor = false;
+        self.is_new = false;
         self.is_dirty = !is_durable;
         self.own_mail_was_last = !matches!(mail, Mail::Message { .. });
         if is_new_alarm {

@@ -1,4 +1,4 @@
-//! Commits, checkpoints, upgrades and hibernation.
+//! Commits, checkpoints and hibernation.
 //!
 //! One write is in flight at a time, and the turns that end meanwhile share the next (group
 //! commit). Their replies and one-way messages leave when it has succeeded, like those behind the
@@ -72,7 +72,7 @@ pub(super) enum PendingWrite {
     Reset,
     Claim,
     Commit(Batch),
-    /// Compacts a durable actor's log, or protects a volatile actor from a trap in its upgrade.
+    /// Compacts a durable actor's log, or protects a volatile actor from a trap in its save hook.
     Checkpoint,
     /// This and the following ones release the header.
     Hibernate,
@@ -99,11 +99,13 @@ impl Activation {
     }
 
     pub(super) fn must_leave(&self, step: &Step) -> bool {
-        self.next_hibernation_ms <= step.now_ms && step.view.is_draining()
+        self.next_hibernation_ms <= step.now_ms
+            && step.view.is_draining()
+            && !self.is_without_instance
     }
 
     pub(super) fn must_compact(&self, step: &Step) -> bool {
-        self.needs_compaction && self.next_compaction_ms <= step.now_ms
+        self.needs_compaction && !self.is_without_instance && self.next_compaction_ms <= step.now_ms
     }
 
     fn should_delay_commit(&self, step: &Step) -> bool {
@@ -135,11 +137,11 @@ impl Activation {
         }
         if self.must_leave(step) {
             self.hibernate(step);
-        } else if self.must_compact(step) || (self.is_dirty && self.is_upgrade_next()) {
+        } else if self.must_compact(step) || (self.is_dirty && self.is_hook_next()) {
             let change = StoredChange::Checkpoint { journal: self.journal.checkpoint() };
             self.write(PendingWrite::Checkpoint, change, step);
-        } else if self.is_upgrade_next() {
-            self.upgrade(step);
+        } else if self.is_hook_next() {
+            self.run_hooks(step);
         }
     }
 
@@ -153,15 +155,6 @@ impl Activation {
             false => StoredChange::Checkpoint { journal: self.journal.checkpoint() },
         };
         self.write(PendingWrite::Hibernate, change, step);
-    }
-
-    /// The message stays queued, so that it runs again if the write is lost.
-    fn upgrade(&mut self, step: &mut Step) {
-        let next = self.mailbox.peek().expect("an upgrade is next");
-        let id = next.id;
-        let mut journal = self.journal.checkpoint();
-        journal.add_success(id, next.ack, step.view.wall_ms());
-        self.write(PendingWrite::Upgrade(id), StoredChange::Upgrade { journal }, step);
     }
 
     /// Frees the header of an actor without an instance.
@@ -281,9 +274,7 @@ impl Activation {
                 self.warn("compact its log", error, step);
             }
             PendingWrite::Checkpoint | PendingWrite::Upgrade(_) => {
-                if let Some((upgrade, _)) = self.mailbox.pop() {
-                    self.finish(upgrade.id, error.into(), step);
-                }
+                self.on_hooks_rejected(error, step);
             }
             PendingWrite::Hibernate => {
                 self.next_hibernation_ms = step.now_ms + CHECKPOINT_RETRY_MS;

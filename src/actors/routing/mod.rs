@@ -61,7 +61,9 @@ impl Router {
         }
         let (id, kind, generation) = (MessageId { sender, number }, target.kind, target.generation);
         let envelope = MessageEnvelope { id, after: 0, ack, kind, generation, context, key };
-        let creates = kind.runs_handler() && !target.must_exist && generation.is_none();
+        let creates = (kind.runs_handler() || kind == MessageKind::Import)
+            && !target.must_exist
+            && generation.is_none();
         let create = creates.then_some(reservation);
         self.index.calls.insert(call, (actor.clone(), id));
         let mut message = PendingMessage::new(envelope, input, call, serial, create);

@@ -101,6 +101,8 @@ pub(super) struct Route {
     location: Option<ActorLocation>,
     /// Responses to `Open` requests up to this one are older than `location`.
     opened: u64,
+    /// Whether the last such request was one for maintenance.
+    is_opened_for_maintenance: bool,
     /// The number of attempts to locate the actor since a message last completed.
     attempts: u32,
     /// When the other node last responded, or began to owe a response.
@@ -117,6 +119,7 @@ impl Route {
             state: RouteState::Unknown { retry_ms: 0 },
             location: None,
             opened: serial,
+            is_opened_for_maintenance: false,
             attempts: 0,
             heard_ms: 0,
             streams: BTreeMap::new(),
@@ -182,6 +185,12 @@ impl Route {
         self.streams.values().find_map(|stream| stream.first()?.create)
     }
 
+    /// Whether the next message of some sender needs no instance.
+    fn has_maintenance(&self, step: &Step) -> bool {
+        let mut next = self.streams.values().filter_map(MessageStream::first);
+        step.view.is_finalized() && next.any(|message| message.envelope.kind.is_maintenance())
+    }
+
     fn locate_if_due(&mut self, step: &mut Step) {
         if matches!(self.state, RouteState::Unknown { retry_ms } if retry_ms <= step.now_ms)
             && self.streams.values().any(|it| it.first().is_some() && !it.is_backing_off(step))
@@ -209,7 +218,13 @@ impl Route {
             Ok(node) => {
                 let (request, create) = (index.next_serial(), self.creation());
                 (self.state, self.heard_ms) = (RouteState::Opening { request }, step.now_ms);
-                let open = ActorMessage::Open { actor: (&self.actor).into(), request, create };
+                self.is_opened_for_maintenance = self.has_maintenance(step);
+                let actor = (&self.actor).into();
+                let open = if self.is_opened_for_maintenance {
+                    ActorMessage::OpenForMaintenance { actor, request, create }
+                } else {
+                    ActorMessage::Open { actor, request, create }
+                };
                 step.send(node, open, Bytes::new());
             }
             Err(error) if is_transient(&error) => self.relocate(step),
@@ -249,6 +264,11 @@ impl Route {
                     index.fail(messages, &error, step);
                 }
                 self.attempts = 0;
+                self.relocate(step);
+            }
+            OpenOutcome::Failed(_)
+                if !self.is_opened_for_maintenance && self.has_maintenance(step) =>
+            {
                 self.relocate(step);
             }
             OpenOutcome::Failed(error) => self.on_failed_start(&error, index, step),

@@ -6,7 +6,6 @@ use faasm_wire::actors::requests::{ActorBacklog, ActorRequest, ActorResponse};
 use faasm_wire::actors::{ActorId, ActorMode, MessageKind};
 
 use super::Actors;
-use super::directory::management_message;
 use super::metrics as names;
 use super::shell::ActorShell;
 use crate::message::{decode_numbers, encode_numbers};
@@ -50,11 +49,7 @@ impl Actors {
         if is_outdated || (header.wake_ms.is_none() && header.extension.dead_letters == 0) {
             return Ok(StoredBacklog::default());
         }
-        let mut reader = self.shell.store.read(actor);
-        let mut records = Vec::new();
-        while let Some(record) = reader.next().await? {
-            records.extend((record.kind == RecordKind::Journal).then_some(record.bytes));
-        }
+        let records = self.shell.store.read(actor).collect(RecordKind::Journal).await?;
         StoredBacklog::replay(records)
             .map_err(|_| ActorStoreError::Damaged(actor.id().clone(), "its journal is invalid"))
     }
@@ -76,12 +71,11 @@ impl Actors {
         numbers: &[u64],
     ) -> Result<u64, CallError> {
         self.shell.require_finalized("dead letters")?;
-        let mut request = management_message(actor, kind, self.shell.calls.node.random_u128());
+        let mut request = self.management_message(actor, kind);
         request.input = encode_numbers(numbers);
-        let finished = self.shell.invoker.send_message(request)?.reply_without_id().await?.0;
-        finished.result?;
+        let output = self.send_unrecorded(request).await?;
         let invalid = || CallError::new(Errno::Io, "the actor's node sent an invalid reply");
-        decode_numbers(&finished.output).pop().ok_or_else(invalid)
+        decode_numbers(&output).pop().ok_or_else(invalid)
     }
 }
 

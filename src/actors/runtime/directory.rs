@@ -11,9 +11,7 @@ use faasm_types::id::NodeId;
 use faasm_util::actor::catch_panic;
 use faasm_util::backoff::Backoff;
 use faasm_util::clock;
-use faasm_wire::actors::{
-    ActorId, ActorMode, ActorReservation, ActorTarget, ClientSequence, MessageKind,
-};
+use faasm_wire::actors::{ActorId, ActorMode, ActorReservation, ActorTarget, MessageKind};
 use tokio::sync::Semaphore;
 
 use super::shell::ActorShell;
@@ -54,18 +52,6 @@ impl Default for FunctionPlacements {
 pub(super) fn control_message(actor: &ActorId, kind: MessageKind) -> InvokeRequest {
     let target = ActorTarget { kind, must_exist: true, ..ActorTarget::new(actor.key.clone()) };
     InvokeRequest { actor: Some(target), ..InvokeRequest::new(actor.function.clone()) }
-}
-
-/// A control message with a sender of its own, so that no blocked message of this node delays it.
-pub(super) fn management_message(
-    actor: &ActorId,
-    kind: MessageKind,
-    sender: u128,
-) -> InvokeRequest {
-    let mut request = control_message(actor, kind);
-    let sequence = Some(ClientSequence { sender, number: 1, ack: 0 });
-    request.actor.iter_mut().for_each(|target| target.sequence = sequence);
-    request
 }
 
 impl ActorShell {

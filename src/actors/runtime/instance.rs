@@ -47,7 +47,11 @@ pub(super) struct InstanceExchange {
     /// The number of its function version.
     pub version: u64,
     pub is_ready: bool,
+    /// Whether maintenance is waiting for its start.
+    pub is_hurried: bool,
     pub is_stopped: bool,
+    /// Whether its call has completed, and the state machine knows that.
+    pub has_ended: bool,
     pub is_turn_due: bool,
     /// Whether the actor has asked to be deleted when its turn ends.
     pub is_deleting: bool,

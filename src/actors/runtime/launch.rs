@@ -20,23 +20,37 @@ use crate::{ActivationEvent, ActorReply, EvictionScope};
 /// The end of the log that accompanies the error of a failed start.
 const LOG_TAIL_BYTES: usize = 512;
 
+/// What an instance starts from.
+pub(super) struct StartImage {
+    pub records: Vec<Bytes>,
+    pub skips_wake_hook: bool,
+}
+
+impl From<Vec<Bytes>> for StartImage {
+    fn from(records: Vec<Bytes>) -> Self {
+        Self { records, skips_wake_hook: false }
+    }
+}
+
 impl ActorInstance {
-    /// Starts the instance from `records`, and waits until its hooks have succeeded. The function's
+    /// Starts the instance from `image`, and waits until its hooks have succeeded. The function's
     /// run-time limit applies to them.
     pub async fn launch(
         self: &Arc<Self>,
         function: LocalFunction,
         header: ActorHeader,
-        records: Vec<Bytes>,
+        image: StartImage,
         permit: CallPermit,
     ) -> Result<(), CallError> {
         let calls = &self.shell.calls;
+        let StartImage { records, skips_wake_hook } = image;
         let (key, generation) = (self.actor.key.as_str().to_owned(), header.generation);
         let is_durable = function.entry.settings.actor == Some(ActorMode::Durable);
         let version = function.entry.meta.number;
         let ready = self.expect_response(|state| {
             (state.is_durable, state.version) = (is_durable, version);
-            state.start = Some(ActivationStart { key, generation, is_durable, records })
+            state.start =
+                Some(ActivationStart { key, generation, is_durable, records, skips_wake_hook })
         })?;
         let mut spec = calls.activation_spec(self.id, function, header.reservation);
         spec.role = CallRole::Activation(self.clone());
@@ -96,5 +110,6 @@ impl ActorInstance {
         // The state machine must know of the failure before the write that waits for a capture fails.
         self.state.lock().is_stopped = true;
         self.respond(Err(error));
+        self.state.lock().has_ended = true;
     }
 }

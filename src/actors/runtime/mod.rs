@@ -10,7 +10,8 @@
 //! | `transport`, `frames` | messages between nodes |
 //! | `directory` | locating, deleting and waking any actor |
 //! | `backlog` | describing any actor, and its dead letters |
-//! | `supervision`, `operations` | an activation's reads, writes and upgrades |
+//! | `supervision`, `operations` | an activation's reads and writes |
+//! | `management`, `upgrade` | requesting and performing upgrades, exports and imports |
 //! | `admission`, `shortages` | waiting for the capacity to start, and naming the cause |
 //! | `memory` | the `actors` budget, and spilled replies |
 //! | `launch`, `instance`, `host` | starting an instance, and feeding it |
@@ -32,6 +33,7 @@ mod host;
 mod instance;
 mod launch;
 mod maintenance;
+mod management;
 mod memory;
 pub mod metrics;
 mod operations;
@@ -41,6 +43,7 @@ mod shutdown;
 mod supervision;
 mod transport;
 mod unawaited;
+mod upgrade;
 mod view;
 
 use std::sync::Arc;
@@ -49,13 +52,14 @@ use std::time::{Duration, Instant};
 
 use faasm_actor_store::ActorStore;
 use faasm_net::ServiceId;
-use faasm_types::errno::{CallError, Errno};
+use faasm_types::errno::CallError;
 use faasm_util::actor::{Supervised, spawn_supervised};
 use faasm_util::clock;
-use faasm_wire::actors::{ActorId, MessageKind};
+use faasm_wire::actors::ActorId;
 
 pub use self::directory::DeletedActor;
 use self::maintenance::ActorTicker;
+pub use self::management::{CONFIRMATION_TIMEOUT, MaintenanceOptions};
 pub use self::shell::ActorSetup;
 use self::shell::ActorShell;
 use self::transport::ActorService;
@@ -86,17 +90,6 @@ impl Actors {
     /// Deletes an actor, even during a turn. Returns `None` if it did not exist.
     pub async fn delete(&self, actor: &ActorId) -> Result<Option<DeletedActor>, CallError> {
         self.shell.delete_actor(actor).await
-    }
-
-    /// Moves an actor to its function's current version, after the messages in its mailbox. Returns
-    /// `false` if it had that version already.
-    pub async fn upgrade(&self, actor: &ActorId) -> Result<bool, CallError> {
-        let request = directory::control_message(actor, MessageKind::Upgrade);
-        let (finished, _log) = self.shell.invoker.send_message(request)?.reply().await?;
-        match finished.result {
-            Err(error) if error.code == Errno::Exist => Ok(false),
-            result => result.map(|_| true),
-        }
     }
 
     /// Durably arranges for an actor to be activated at `at_ms`, in milliseconds since 1970.

@@ -1,4 +1,4 @@
-//! An activation's reads and writes of the store, including checkpoints and upgrades.
+//! An activation's reads and writes of the store, including checkpoints.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,9 +10,8 @@ use faasm_actor_store::{
 use faasm_calls::accounts::LocalFunction;
 use faasm_instance::activation::ActorCommand;
 use faasm_types::errno::{CallError, Errno};
-use faasm_types::id::CallId;
 use faasm_util::clock;
-use faasm_wire::actors::{ActorHeader, ActorMode, ActorReservation};
+use faasm_wire::actors::{ActorHeader, ActorMode};
 use faasm_wire::function::{FunctionEntry, FunctionSettings};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
@@ -34,19 +33,19 @@ const LARGE_IMAGE_BYTES: u64 = 1 << 20;
 const SPILL_READ_RETRIES: u32 = 5;
 const SPILL_READ_PAUSE: Duration = Duration::from_millis(200);
 
-const CHECKPOINT: ActorCommand = ActorCommand::Checkpoint { is_forced: true };
-
 pub(super) enum StoreOperation {
     Read,
     Write(Box<ActorWrite>),
     Start,
+    ReadJournal,
+    Export,
 }
 
 pub(super) struct ActivationState {
-    shell: Arc<ActorShell>,
-    instance: Arc<ActorInstance>,
+    pub shell: Arc<ActorShell>,
+    pub instance: Arc<ActorInstance>,
     /// The revision that was last read or written, which is the condition of the next write.
-    stored: Option<StoredActor>,
+    pub stored: Option<StoredActor>,
     code: Option<ActorCode>,
 }
 
@@ -71,20 +70,28 @@ impl ActivationState {
             StoreOperation::Read => ActivationEvent::Read(self.read().await),
             StoreOperation::Write(write) => ActivationEvent::Written(self.write(*write).await),
             StoreOperation::Start => ActivationEvent::Started(self.start().await),
+            StoreOperation::ReadJournal => {
+                ActivationEvent::Started(self.read_records(RecordKind::Journal).await)
+            }
+            StoreOperation::Export => ActivationEvent::Exported(self.export().await),
         }
     }
 
-    fn stored(&self) -> &StoredActor {
+    pub fn stored(&self) -> &StoredActor {
         self.stored.as_ref().expect("only a claim follows the read of a missing actor")
     }
 
-    fn code(&self) -> &ActorCode {
+    pub fn code(&self) -> &ActorCode {
         self.code.as_ref().expect("a claim precedes the start")
     }
 
     async fn read(&mut self) -> Result<Option<(ActorHeader, ActorMode)>, CallError> {
         self.stored = self.shell.store.lookup_with_deleted(&self.instance.actor).await?;
         Ok(self.stored.as_ref().map(|stored| (stored.header(), stored.mode())))
+    }
+
+    pub async fn read_records(&self, kind: RecordKind) -> Result<Vec<Bytes>, CallError> {
+        Ok(self.shell.store.read(self.stored()).collect(kind).await?)
     }
 
     /// Starts the instance, and returns the records of the journal.
@@ -121,7 +128,7 @@ impl ActivationState {
                 }
             }
         }
-        self.instance.launch(function, stored.header(), image, permit).await?;
+        self.instance.launch(function, stored.header(), image.into(), permit).await?;
         drop(reservations);
         shell.metrics.activations.increment(1);
         shell.metrics.start_seconds.record(clock::now() - started_at);
@@ -160,7 +167,9 @@ impl ActivationState {
                 let writer = store.rewrite(self.stored(), header).await?;
                 self.commit(writer, Vec::new(), journal).await?
             }
-            StoredChange::Upgrade { journal } => self.upgrade(header, journal).await?,
+            StoredChange::Upgrade { journal, source } => {
+                self.upgrade(header, journal, source).await?
+            }
             StoredChange::Delete => {
                 store.delete(self.stored()).await?;
                 self.stored().clone()
@@ -189,67 +198,7 @@ impl ActivationState {
         Ok(pushed.map(|()| rest)?)
     }
 
-    /// Stores the state for the current version, once a trial instance of that has accepted it.
-    async fn upgrade(
-        &mut self,
-        header: ActorHeader,
-        journal: JournalCheckpoint,
-    ) -> Result<StoredActor, WriteFailure> {
-        let (prepared, entry) = self.shell.store.prepare_upgrade(self.stored()).await?;
-        self.stored = Some(prepared);
-        let _transfer = self.begin_transfer().await;
-        let image = self.try_version(entry, header).await.map_err(WriteFailure::Rejected)?;
-        let writer = self.shell.store.rewrite_upgraded(self.stored(), header).await?;
-        self.commit(writer, image, journal).await
-    }
-
-    async fn try_version(
-        &self,
-        entry: Arc<FunctionEntry>,
-        header: ActorHeader,
-    ) -> Result<Vec<Bytes>, CallError> {
-        let (shell, actor, pinned) = (&self.shell, &self.instance.actor, &self.code().pinned);
-        if entry.version == pinned.version {
-            let detail = format!("the actor {actor} already runs the current version");
-            return Err(CallError::new(Errno::Exist, detail));
-        }
-        let needs_hooks = !has_same_code(pinned, &entry);
-        let command = if needs_hooks { ActorCommand::Save } else { CHECKPOINT };
-        let mut image = self.instance.capture(command).await?;
-
-        // A client would resend after a transient error, and get the same reply again.
-        let permanent = |error: CallError| {
-            if is_transient(&error) { CallError { code: Errno::Failed, ..error } } else { error }
-        };
-        if entry.settings.actor == Some(ActorMode::Durable) {
-            shell.wait_for_descriptor(&actor.function.user).await.map_err(permanent)?;
-        }
-        // The trial must not wait for the limits and reservations that the old instance holds.
-        let function = LocalFunction { key: actor.function.clone(), entry, usage: Arc::default() };
-        let reservation = ActorReservation { cpus: Some(0), memory: Some(0) };
-        let accounts = &shell.calls.accounts;
-        let permit = accounts.try_activation_permit(&accounts.user(&actor.function.user), u64::MAX);
-        let permit = permit.ok_or_else(|| {
-            CallError::new(Errno::Full, "the actor's node has no capacity for the upgrade")
-        })?;
-        let trial = ActorInstance::new(
-            shell.clone(),
-            CallId(shell.calls.node.random_u128()),
-            actor.clone(),
-        );
-        let loaded = trial
-            .launch(function, ActorHeader { reservation, ..header }, image.clone(), permit)
-            .await;
-        // The load hook need not run again, unless it has acquired what an image would lose.
-        if needs_hooks && loaded.is_ok() {
-            let own = trial.capture(ActorCommand::Checkpoint { is_forced: false }).await;
-            image = own.unwrap_or(image);
-        }
-        trial.stop();
-        loaded.map(|()| image).map_err(permanent)
-    }
-
-    async fn begin_transfer(&self) -> Option<OwnedSemaphorePermit> {
+    pub async fn begin_transfer(&self) -> Option<OwnedSemaphorePermit> {
         let permit = self.shell.image_transfers.clone().acquire_owned();
         tokio::time::timeout(IMAGE_TRANSFER_WAIT, permit).await.ok()?.ok()
     }
@@ -265,10 +214,20 @@ impl ActivationState {
     /// Completes a checkpoint with its last image records and its journal.
     async fn commit(
         &self,
+        writer: CheckpointWriter,
+        image: Vec<Bytes>,
+        journal: JournalCheckpoint,
+    ) -> Result<StoredActor, WriteFailure> {
+        Ok(self.fill(writer, image, journal).await?.commit().await?)
+    }
+
+    /// Like [`Self::commit`], but leaves the last step to the caller.
+    pub async fn fill(
+        &self,
         mut writer: CheckpointWriter,
         image: Vec<Bytes>,
         mut journal: JournalCheckpoint,
-    ) -> Result<StoredActor, WriteFailure> {
+    ) -> Result<CheckpointWriter, WriteFailure> {
         for bytes in image {
             self.push(&mut writer, ActorRecord { kind: RecordKind::Image, bytes }).await?;
         }
@@ -279,7 +238,7 @@ impl ActivationState {
                     let record = ActorRecord { kind: RecordKind::Journal, bytes };
                     self.push(&mut writer, record).await?;
                 }
-                Ok(None) => return Ok(writer.commit().await?),
+                Ok(None) => return Ok(writer),
                 Err(_) if retries < SPILL_READ_RETRIES => {
                     retries += 1;
                     tokio::time::sleep(SPILL_READ_PAUSE).await;
@@ -312,15 +271,8 @@ impl ActivationState {
     }
 }
 
-/// Whether an image of one version fits the other, as after a change of limits.
-fn has_same_code(a: &FunctionEntry, b: &FunctionEntry) -> bool {
-    a.wasm == b.wasm
-        && a.settings.layers == b.settings.layers
-        && a.settings.image == b.settings.image
-}
-
 /// An actor keeps its version, but not a secret, a network rule or a placement that was revoked.
-fn effective_entry(ActorCode { pinned, current }: &ActorCode) -> Arc<FunctionEntry> {
+pub(super) fn effective_entry(ActorCode { pinned, current }: &ActorCode) -> Arc<FunctionEntry> {
     if pinned.version == current.version {
         return current.clone();
     }

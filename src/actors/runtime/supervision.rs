@@ -38,7 +38,10 @@ impl ActivationHandle {
     pub fn request(self, operation: StoreOperation) {
         let fail = match operation {
             StoreOperation::Read => |error| ActivationEvent::Read(Err(error)),
-            StoreOperation::Start => |error| ActivationEvent::Started(Err(error)),
+            StoreOperation::Start | StoreOperation::ReadJournal => {
+                |error| ActivationEvent::Started(Err(error))
+            }
+            StoreOperation::Export => |error| ActivationEvent::Exported(Err(error)),
             StoreOperation::Write(_) => {
                 |_| ActivationEvent::Written(Err(WriteFailure::Indeterminate))
             }
@@ -119,7 +122,7 @@ impl Actor for ActivationActor {
 fn inject_panic(operation: &StoreOperation) {
     let Some(directory) = std::env::var_os("FAASM_TEST_ACTOR_PANICS") else { return };
     let name = match operation {
-        StoreOperation::Read => "read",
+        StoreOperation::Read | StoreOperation::ReadJournal | StoreOperation::Export => "read",
         StoreOperation::Start => "start",
         StoreOperation::Write(_) => "write",
     };

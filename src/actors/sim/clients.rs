@@ -84,6 +84,8 @@ pub struct Workload {
     /// The token of each call of [`Action::Pay`] that has not completed.
     pub payments: BTreeMap<CallId, u64>,
     pub save_hook_traps: bool,
+    /// The actors that cannot start until they are upgraded.
+    pub failing_wake_hooks: BTreeSet<ActorId>,
     /// The probability that a durable handler of an alarm or a one-way message traps.
     pub outage_percent: u64,
     /// The alarms and one-way messages that have been dead letters, and so have no order.

@@ -101,6 +101,14 @@ impl World {
             }
             ActivationEffect::Write(write) => self.write(id, write),
             ActivationEffect::Start(header) => self.start(id, header),
+            ActivationEffect::ReadJournal => {
+                let journal = self.store[&self.shells[&id].actor].journal.clone();
+                self.respond(id, ActivationEvent::Started(Ok(journal)));
+            }
+            ActivationEffect::Export => {
+                let saved = encode_memory(&self.store[&self.shells[&id].actor].memory);
+                self.respond(id, ActivationEvent::Exported(Ok(saved)));
+            }
             ActivationEffect::Spill(outputs) => self.spill(id, &outputs),
             ActivationEffect::ReadReply(output) => self.respond(id, reply_read(output)),
             ActivationEffect::RunTurn => {
@@ -110,6 +118,7 @@ impl World {
             }
             ActivationEffect::Stop(_) => _ = self.shells.remove(&id).expect("stopped twice"),
             ActivationEffect::Notify
+            | ActivationEffect::HurryStart
             | ActivationEffect::Cancel(_)
             | ActivationEffect::Committed => {}
         }
@@ -118,6 +127,10 @@ impl World {
     fn start(&mut self, id: CallId, header: ActorHeader) {
         if self.is_faulty() {
             let error = CallError::new(Errno::Again, "no capacity");
+            return self.respond(id, ActivationEvent::Started(Err(error)));
+        }
+        if self.workload.failing_wake_hooks.contains(&self.shells[&id].actor) {
+            let error = CallError::new(Errno::Failed, "the wake hook has trapped");
             return self.respond(id, ActivationEvent::Started(Err(error)));
         }
         self.shell(id).started = Some(header);

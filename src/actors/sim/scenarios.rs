@@ -430,3 +430,19 @@ fn a_turn_that_runs_again_gets_the_first_replies_and_leaves_none_behind() {
         "{entries:?}"
     );
 }
+
+#[test]
+fn an_actor_whose_wake_hook_traps_is_upgraded_and_then_gets_the_messages_that_have_waited() {
+    for key in ["d1", "v1"] {
+        let mut world = cluster();
+        assert_eq!(world.call(key, Action::Add), Ok(0));
+        world.settle();
+        world.workload.failing_wake_hooks.insert(actor(key));
+        assert_eq!(world.call("d2", Action::Post(key)), Ok(0));
+        world.run_for(7_000);
+        let upgrade = world.send(Source::Client(0), key, Action::Upgrade);
+        assert_eq!(world.outcome(upgrade), Ok(0));
+        world.settle();
+        assert_eq!(world.store[&actor(key)].memory, [0, 1 | FOLLOW_UP]);
+    }
+}

@@ -74,7 +74,17 @@ impl World {
         let is_commit =
             matches!(&write.change, StoredChange::Append { image, .. } if !image.is_empty());
         assert!(!captures || !shell.is_in_turn, "captured an instance during its turn");
-        let image = encode_memory(if captures { &shell.memory } else { &[] });
+        let has_instance = shell.started.is_some();
+        let stored = self.store.get(&actor).map_or(&[][..], |it| &it.memory);
+        let image = encode_memory(match write.change {
+            StoredChange::Upgrade { .. } if !has_instance => stored,
+            _ if captures => &shell.memory,
+            _ => &[],
+        });
+        if is_upgrade && has_instance && !self.workload.save_hook_traps {
+            self.on_shell(id, 0, move |world| world.terminate(id, ActivationEvent::Interrupted));
+        }
+        let shell = &self.shells[&id];
         let rejected = |code| {
             ActivationEvent::Written(Err(WriteFailure::Rejected(CallError::new(code, "injected"))))
         };
@@ -140,6 +150,9 @@ impl World {
         if self.store.get(&actor).map(|it| it.revision) != expected && !is_unfenced {
             return None;
         }
+        if matches!(write.change, StoredChange::Upgrade { .. }) {
+            self.workload.failing_wake_hooks.remove(&actor);
+        }
         let mode = mode_of(&actor);
         let mut stored = self.store.remove(&actor).unwrap_or_default();
         (stored.header, stored.revision) = (write.header, revision);
@@ -153,7 +166,7 @@ impl World {
                 stored.journal.extend(journal);
             }
             StoredChange::Checkpoint { journal }
-            | StoredChange::Upgrade { journal }
+            | StoredChange::Upgrade { journal, .. }
             | StoredChange::Reset { journal } => {
                 (stored.memory, stored.journal) = (decode_memory(&image), records_of(journal));
             }

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use faasm_actors::runtime::{CONFIRMATION_TIMEOUT, MaintenanceOptions};
 use faasm_api::actors::{
-    ActorUpgradeView, ActorView, ActorsView, ChangedMessagesView, DeletedActorView,
-    FailedMessagesView,
+    ActorImportView, ActorUpgradeView, ActorView, ActorsView, ChangedMessagesView,
+    DeletedActorView, FailedMessagesView,
 };
 use faasm_types::id::{FunctionKey, Name};
 
 use super::ClusterClient;
-use super::request::{TIMEOUT_MARGIN, request};
+use super::request::{ClientRequest, TIMEOUT_MARGIN, request};
 use crate::exit::CliResult;
 
 impl ClusterClient {
@@ -56,14 +57,38 @@ impl ClusterClient {
         self.json(request("DELETE", format!("/v1/actors/{function}")).param("actor", [key]))
     }
 
-    /// `deadline` is the time that the node allows a message to the actor.
-    pub fn upgrade_actor(
+    pub fn upgrade_actor(&self, actor: &MaintainedActor<'_>) -> CliResult<ActorUpgradeView> {
+        self.json(actor.request("upgrade").flag("force", actor.options.is_forced).idempotent())
+    }
+
+    pub fn export_actor(&self, actor: &MaintainedActor<'_>) -> CliResult<Vec<u8>> {
+        Ok(self.execute(actor.request("export").idempotent())?.into_body())
+    }
+
+    pub fn import_actor(
         &self,
-        function: &FunctionKey,
-        key: &str,
-        deadline: Duration,
-    ) -> CliResult<ActorUpgradeView> {
-        let req = request("POST", format!("/v1/actors/{function}/upgrade")).param("actor", [key]);
-        self.json(req.idempotent().timeout(deadline + TIMEOUT_MARGIN))
+        actor: &MaintainedActor<'_>,
+        saved: &[u8],
+    ) -> CliResult<ActorImportView> {
+        self.json(actor.request("import").body(saved))
+    }
+}
+
+/// The subject of an upgrade, an export or an import.
+pub struct MaintainedActor<'a> {
+    pub function: &'a FunctionKey,
+    pub key: &'a str,
+    pub options: MaintenanceOptions,
+    /// The time that the node allows without a timeout.
+    pub default_deadline: Duration,
+}
+
+impl MaintainedActor<'_> {
+    fn request<'a>(&self, action: &str) -> ClientRequest<'a> {
+        let deadline = self.options.timeout.unwrap_or(self.default_deadline);
+        request("POST", format!("/v1/actors/{}/{action}", self.function))
+            .param("actor", [self.key])
+            .duration("timeout", self.options.timeout)
+            .timeout(deadline + CONFIRMATION_TIMEOUT + TIMEOUT_MARGIN)
     }
 }

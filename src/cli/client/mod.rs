@@ -42,6 +42,7 @@ use faasm_types::id::ClusterId;
 use parking_lot::Mutex;
 use ureq::Agent;
 
+pub use self::actors::MaintainedActor;
 pub use self::calls::CallQuery;
 pub use self::file_name::FileName;
 #[cfg(test)]

@@ -1,16 +1,15 @@
-//! Lists, deletes and upgrades actors: `/v1/actors`. [`messages`] sends them batches of messages.
+//! Lists, describes and deletes actors: `/v1/actors`. [`messages`] sends them batches of messages.
 //!
 //! A key is always a query parameter, because clients normalize path segments such as `..`.
 
 pub mod failed;
 pub mod frames;
+pub mod maintenance;
 pub mod messages;
 pub mod request;
 
 use faasm_actor_store::{ActorScope, StoredActor};
-use faasm_api::actors::{
-    ActorUpgradeView, ActorView, ActorsView, DeletedActorView, PendingWorkView,
-};
+use faasm_api::actors::{ActorView, ActorsView, DeletedActorView, PendingWorkView};
 use faasm_types::errno::Errno;
 use faasm_wire::actors::requests::ActorBacklog;
 use faasm_wire::actors::{ActorId, ActorMode};
@@ -67,12 +66,6 @@ pub async fn delete(gateway: Gateway, FunctionPath(key): FunctionPath, uri: Uri)
     let deleted = gateway.handles.actors.delete(&id).await?.ok_or_else(|| not_found(&id))?;
     let dead_letters = deleted.dead_letters.into();
     state::json_ok(&DeletedActorView { deleted: id.key.into(), dead_letters })
-}
-
-/// `POST /v1/actors/{user}/{name}/upgrade`
-pub async fn upgrade(gateway: Gateway, FunctionPath(key): FunctionPath, uri: Uri) -> HandlerResult {
-    let id = parse_actor(key, uri.query())?;
-    state::json_ok(&ActorUpgradeView { upgraded: gateway.handles.actors.upgrade(&id).await? })
 }
 
 fn view(gateway: &GatewayState, actor: &StoredActor) -> ActorView {

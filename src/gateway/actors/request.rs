@@ -1,5 +1,6 @@
 //! Parses the query strings of requests about actors.
 
+use faasm_actors::runtime::MaintenanceOptions;
 use faasm_records::InvokeRequest;
 use faasm_types::id::{FunctionKey, Name, NodeId};
 use faasm_wire::actors::{ActorId, ActorKey, ActorTarget, ClientSequence};
@@ -7,7 +8,7 @@ use faasm_wire::objects::ObjectRef;
 use http::HeaderMap;
 
 use super::frames::MessageFrame;
-use crate::calls::request::InvocationRequest;
+use crate::calls::request::{InvocationRequest, parse_timeout};
 use crate::error::ApiError;
 use crate::input::query;
 
@@ -80,6 +81,34 @@ impl MessageBatch {
 fn parse_sender(value: &str) -> Result<u128, ApiError> {
     let sender = u128::from_str_radix(value, 16).ok().filter(|_| value.len() == 32);
     sender.ok_or_else(|| query::invalid_parameter("sender", "expected 32 hexadecimal digits"))
+}
+
+/// An upgrade, an export or an import.
+#[derive(Debug)]
+pub struct MaintenanceRequest {
+    pub actor: ActorId,
+    pub options: MaintenanceOptions,
+}
+
+impl MaintenanceRequest {
+    /// `allowed` lists the route's parameters.
+    pub fn parse(
+        function: FunctionKey,
+        query: Option<&str>,
+        allowed: &str,
+    ) -> Result<Self, ApiError> {
+        let mut key = None;
+        let mut options = MaintenanceOptions::default();
+        for (name, value) in query::parse(query)? {
+            match allowed.split(", ").find(|known| *known == name) {
+                Some("actor") => key = Some(query::parse_value(&name, &value)?),
+                Some("timeout") => options.timeout = Some(parse_timeout(&value)?),
+                Some("force") => options.is_forced = query::parse_bool(&name, &value)?,
+                _ => return Err(query::unknown_parameter(&name, allowed)),
+            }
+        }
+        Ok(Self { actor: ActorId { function, key: key.ok_or_else(|| missing("actor"))? }, options })
+    }
 }
 
 /// Some failed messages of one actor, or all of its dead letters.

@@ -295,7 +295,7 @@ pub fn parse_user_filter(query: Option<&str>) -> Result<Option<Name>, ApiError> 
     query::parse_single(query, "user", |value| Ok(Name::new(value)?))
 }
 
-fn parse_timeout(value: &str) -> Result<Duration, ApiError> {
+pub fn parse_timeout(value: &str) -> Result<Duration, ApiError> {
     let timeout =
         parse_duration(value).map_err(|reason| query::invalid_parameter("timeout", reason))?;
     if timeout.is_zero() || timeout > MAX_DEADLINE {

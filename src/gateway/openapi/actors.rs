@@ -1,16 +1,17 @@
 //! Operations on actors.
 
 use faasm_api::actors::{
-    ActorUpgradeView, ActorView, ActorsView, ChangedMessagesView, DeletedActorView,
-    FailedMessagesView,
+    ActorImportView, ActorUpgradeView, ActorView, ActorsView, ChangedMessagesView,
+    DeletedActorView, FailedMessagesView,
 };
 
 use super::functions::{message_conditions, placement_parameters};
 use super::operation::OperationSet;
-use super::operation::ParameterKind::{Number, Text, Time};
+use super::operation::ParameterKind::{Number, Switch, Text, Time};
 use crate::calls::call_frames::MEDIA_TYPE;
 
 const KEY: &str = "The actor's key.";
+const TIMEOUT: &str = "How long it may take, including the messages before it.";
 
 pub fn describe(api: &mut OperationSet) {
     api.tag = "actors";
@@ -40,7 +41,23 @@ pub fn describe(api: &mut OperationSet) {
         .returns::<DeletedActorView>();
     api.add("POST /v1/actors/{user}/{name}/upgrade", "upgradeActor", "Upgrade an actor's code")
         .required("actor", KEY)
+        .query("timeout", Time, TIMEOUT)
+        .query(
+            "force",
+            Flag,
+            "Stop an actor that cannot hibernate, if a second instance does not fit.",
+        )
         .returns::<ActorUpgradeView>();
+    api.add("POST /v1/actors/{user}/{name}/export", "exportActor", "Export an actor's state")
+        .required("actor", KEY)
+        .query("timeout", Time, TIMEOUT)
+        .response(200, "The output of its save hook.")
+        .raw("application/octet-stream");
+    api.add("POST /v1/actors/{user}/{name}/import", "importActor", "Replace an actor's state")
+        .required("actor", KEY)
+        .query("timeout", Time, TIMEOUT)
+        .body("The input of the load hook.")
+        .returns::<ActorImportView>();
     describe_failed(api);
 }
 

@@ -53,6 +53,8 @@ pub struct ActivationStart {
     pub is_durable: bool,
     /// The stored records, which are opaque and have at most 1 MiB each. A new actor has none.
     pub records: Vec<Bytes>,
+    /// For an instance that only saves its state, because that hook has failed.
+    pub skips_wake_hook: bool,
 }
 
 #[derive(Debug, Clone)]

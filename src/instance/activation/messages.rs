@@ -21,6 +21,7 @@ pub struct ActivationState {
     pub key: String,
     pub generation: u64,
     pub is_durable: bool,
+    pub(super) skips_wake_hook: bool,
     pub is_in_turn: bool,
     /// The input of the running turn or hook.
     pub input: Bytes,
@@ -38,7 +39,7 @@ impl ActivationState {
     /// Also returns the actor's stored records.
     pub(super) fn start(host: SharedActivationHost) -> (Self, Vec<Bytes>) {
         let signal = Arc::<ActivationSignal>::default();
-        let ActivationStart { key, generation, is_durable, records } =
+        let ActivationStart { key, generation, is_durable, records, skips_wake_hook } =
             host.start(signal.clone().into());
         let state = Self {
             host,
@@ -46,6 +47,7 @@ impl ActivationState {
             key,
             generation,
             is_durable,
+            skips_wake_hook,
             is_in_turn: false,
             input: Bytes::new(),
             alarm_input: Bytes::new(),

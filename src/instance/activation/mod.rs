@@ -13,7 +13,7 @@
 //! | `metadata` | capturing and restoring everything except the contents of the memory |
 //! | `tracker`, `remap` | finding and restoring the changes to the memory |
 //! | `commit_charge` | the memory of the records that wait for a commit |
-//! | `format` | the encoding of the records |
+//! | `format`, `saved` | the encoding of the records, and the save hook's output in them |
 
 mod commit_charge;
 mod format;
@@ -21,6 +21,7 @@ mod interface;
 mod messages;
 mod metadata;
 mod remap;
+mod saved;
 mod signal;
 mod tracker;
 mod turns;
@@ -30,4 +31,5 @@ pub use interface::{
     TurnMessage, TurnMustEnd, TurnReply,
 };
 pub(crate) use messages::ActivationState;
+pub use saved::{saved_output, saved_records};
 pub(crate) use turns::run;

@@ -116,6 +116,9 @@ impl TurnLoop<'_> {
         self.tracker.restore(store, &ranges, bodies).await?;
         self.can_append_delta = true;
         self.state().control.restart_run_limit(Duration::ZERO);
+        if self.state().actor().skips_wake_hook {
+            return Ok(());
+        }
         self.call_if_exported(exports::ACTOR_WAKE).await.map(drop)
     }
 

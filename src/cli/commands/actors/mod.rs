@@ -3,15 +3,16 @@
 mod bulk;
 mod failed;
 mod listing;
+mod maintenance;
 
 use clap::{Args, Subcommand};
 use faasm_api::actors::ActorsView;
-use faasm_calls::default_deadline;
 use faasm_types::id::Name;
 use faasm_util::plural::counted;
 use faasm_wire::actors::ActorKey;
 
 use self::failed::{ChangeFailedArgs, FailedChange, ListFailedArgs};
+use self::maintenance::{ExportActorArgs, ImportActorArgs, UpgradeActorsArgs};
 use crate::client::ClusterClient;
 use crate::exit::CliResult;
 use crate::function::request::FunctionName;
@@ -59,6 +60,10 @@ Examples:
     Rm(RemoveActorsArgs),
     /// Move actors to the current version of their function, through its save and load hooks.
     Upgrade(UpgradeActorsArgs),
+    /// Write what an actor's save hook returns to a file.
+    Export(ExportActorArgs),
+    /// Replace an actor's variables with what its load hook makes of a file.
+    Import(ImportActorArgs),
 }
 
 #[derive(Debug, Args)]
@@ -102,22 +107,6 @@ struct RemoveActorsArgs {
     all: bool,
 }
 
-#[derive(Debug, Args)]
-#[command(after_help = "\
-An actor whose hooks fail keeps its version and its variables.
-
-Examples:
-  faasm actors upgrade alice/counter eu
-  faasm actors upgrade alice/counter")]
-struct UpgradeActorsArgs {
-    /// Function of the actors; NAME alone uses your own user.
-    #[arg(value_name = "USER/NAME")]
-    function: FunctionName,
-    /// Keys of the actors [default: all that run an earlier version].
-    #[arg(value_name = "KEY")]
-    keys: Vec<ActorKey>,
-}
-
 pub fn run(globals: &GlobalArgs, args: &ActorsArgs) -> CliResult<()> {
     let client = &ClusterClient::find(globals)?;
     match &args.command {
@@ -137,13 +126,9 @@ pub fn run(globals: &GlobalArgs, args: &ActorsArgs) -> CliResult<()> {
             failed::change(globals, client, args, FailedChange::Discard)
         }
         ActorsCommand::Rm(args) => remove(globals, client, args),
-        ActorsCommand::Upgrade(args) => {
-            let function = &args.function.key(client)?;
-            let deadline = default_deadline(&client.function(function)?.limits);
-            let upgrade = |key: &str| Ok(client.upgrade_actor(function, key, deadline)?.upgraded);
-            bulk::apply_to(client, function, &args.keys, |actor| actor.outdated, upgrade)?
-                .report(globals, "Upgraded")
-        }
+        ActorsCommand::Upgrade(args) => maintenance::upgrade(globals, client, args),
+        ActorsCommand::Export(args) => maintenance::export(globals, client, args),
+        ActorsCommand::Import(args) => maintenance::import(globals, client, args),
     }
 }
 
