@@ -18,7 +18,7 @@ use futures_util::{FutureExt, TryStreamExt};
 
 use crate::error::ActorStoreError;
 use crate::header::{PinnedCode, StoredHeader};
-use crate::list::{ActorScope, CONCURRENT_LOOKUPS};
+use crate::list::{ActorPage, ActorScope, CONCURRENT_LOOKUPS};
 use crate::store::ActorStore;
 use crate::stored::StoredActor;
 use crate::write::CheckpointWriter;
@@ -187,6 +187,16 @@ impl ActorStore {
             witnesses.extend(used.map(|entry| (entry.version, actor.id.clone())));
         }
         Ok(unused)
+    }
+
+    /// The actors of a page that belong to a deleted function, and not to a new one of that name.
+    pub async fn orphans_in(&self, page: &ActorPage) -> Result<Vec<ActorId>, ActorStoreError> {
+        self.cluster.catch_up().await?;
+        let versions = |id: &ActorId| self.cluster.versions(&id.function);
+        let orphans =
+            page.actors.iter().filter(|it| !versions(&it.id).iter().any(|entry| it.pins(entry)));
+        let damaged = page.damaged.iter().filter(|id| versions(id).is_empty());
+        Ok(orphans.map(StoredActor::id).chain(damaged).cloned().collect())
     }
 
     /// Deletes a deleted function's deletion markers, and the actors that were created meanwhile.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_actors::runtime::DeletedActors;
 use faasm_api::function_config::FunctionConfig;
 use faasm_handles::{ComponentError, NodeHandles};
 use faasm_types::errno::CallError;
@@ -119,6 +120,23 @@ pub async fn unless_removed<T>(
         () = removed => Err(DeployError::NodeRemoved(node)),
         result = work => result,
     }
+}
+
+/// Deletes a function with all its versions, and then its actors, which can then no longer create
+/// each other. A repetition completes a deletion that was interrupted.
+pub async fn delete_with_actors(
+    handles: &NodeHandles,
+    key: &FunctionKey,
+) -> Result<DeletedActors, DeployError> {
+    let (user, name) = (key.user.to_string(), key.name.to_string());
+    let command = ConsensusCommand::DeleteFunction { user, name };
+    let existed = propose(handles, key, command).await?.1 != CommandResponse::NotFound;
+    let deleted = handles.actors.delete_all(key).await?;
+    if !existed && deleted.actors == 0 {
+        return Err(DeployError::NotFound(key.clone()));
+    }
+    tracing::info!(function = %key, actors = deleted.actors, "function deleted");
+    Ok(deleted)
 }
 
 /// Deletes a function with all its versions, unless it has actors.

@@ -107,7 +107,10 @@ pub enum DeployError {
          them with `faasm actors rm {key} --all`"
     )]
     ActorModeChange { key: FunctionKey, mode: ActorMode },
-    #[error("{0} has actors; first delete them with `faasm actors rm {0} --all`")]
+    #[error(
+        "{0} has actors; first delete them with `faasm actors rm {0} --all`, or delete both with \
+         `faasm delete {0} --with-actors`"
+    )]
     HasActors(FunctionKey),
 }
 

@@ -26,7 +26,7 @@ mod upload;
 pub mod versions;
 
 pub use change::ConfigChange;
-pub use commit::{Committed, delete};
+pub use commit::{Committed, delete, delete_with_actors};
 pub use error::{DeployError, SettingsError};
 pub use package::check_module;
 pub use parameters::{parse_call_memory, parse_cpus, parse_limits, parse_pins, parse_policy};

@@ -4,14 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use faasm_actor_store::{ActorStoreError, StoredActor};
+use faasm_actor_store::{ActorScope, ActorStoreError, StoredActor};
 use faasm_records::InvokeRequest;
 use faasm_types::errno::{CallError, Errno};
-use faasm_types::id::NodeId;
+use faasm_types::id::{FunctionKey, NodeId};
 use faasm_util::actor::catch_panic;
 use faasm_util::backoff::Backoff;
 use faasm_util::clock;
 use faasm_wire::actors::{ActorId, ActorMode, ActorReservation, ActorTarget, MessageKind};
+use faasm_wire::state::MAX_LISTED;
+use futures_util::{StreamExt, stream};
 use tokio::sync::Semaphore;
 
 use super::shell::ActorShell;
@@ -22,6 +24,8 @@ use crate::{ActorEvent, DeadLetterEvent, TICK};
 const DELETE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The initial and maximum pause before a deletion is checked, and requested again.
 const DELETE_BACKOFF: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(500));
+/// Enough for the deletions of a function's actors to share their writes to disk.
+const CONCURRENT_DELETIONS: usize = 32;
 
 /// The number of a function's actors that a node opens at once. Thousands of concurrent activations
 /// would occupy the control runtime for so long that the node loses its session.
@@ -34,6 +38,12 @@ const MIN_OPEN_POLL_INTERVAL: Duration = Duration::from_millis(2);
 pub struct DeletedActor {
     /// The number of dead letters that it had.
     pub dead_letters: u32,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct DeletedActors {
+    pub actors: u64,
+    pub dead_letters: u64,
 }
 
 /// The activations of one function that this node causes.
@@ -127,6 +137,33 @@ impl ActorShell {
             self.report_dead_letters(actor, DeadLetterEvent::Deleted(dead_letters));
         }
         Ok(Some(DeletedActor { dead_letters }))
+    }
+
+    /// Spares the actors of a function that has been uploaded under the same name meanwhile.
+    pub async fn delete_all(
+        self: &Arc<Self>,
+        function: &FunctionKey,
+    ) -> Result<DeletedActors, CallError> {
+        let scope = ActorScope::Function(function.clone());
+        let mut deleted = DeletedActors::default();
+        let mut after = None;
+        loop {
+            let page = self.store.list(&scope, after.as_ref(), MAX_LISTED).await?;
+            let ids = self.store.orphans_in(&page).await?;
+            let deletions = stream::iter(ids).map(|id| async move { self.delete_actor(&id).await });
+            let mut deletions = deletions.buffer_unordered(CONCURRENT_DELETIONS).boxed();
+            while let Some(found) = deletions.next().await {
+                if let Some(DeletedActor { dead_letters }) = found? {
+                    deleted.actors += 1;
+                    deleted.dead_letters += u64::from(dead_letters);
+                }
+            }
+            after = page.next;
+            if after.is_none() {
+                self.store.delete_orphans(function).await?;
+                return Ok(deleted);
+            }
+        }
     }
 
     async fn delete_found(self: &Arc<Self>, mut stored: StoredActor) -> Result<(), CallError> {

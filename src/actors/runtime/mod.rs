@@ -53,11 +53,12 @@ use std::time::{Duration, Instant};
 use faasm_actor_store::ActorStore;
 use faasm_net::ServiceId;
 use faasm_types::errno::CallError;
+use faasm_types::id::FunctionKey;
 use faasm_util::actor::{Supervised, spawn_supervised};
 use faasm_util::clock;
 use faasm_wire::actors::ActorId;
 
-pub use self::directory::DeletedActor;
+pub use self::directory::{DeletedActor, DeletedActors};
 use self::maintenance::ActorTicker;
 pub use self::management::{CONFIRMATION_TIMEOUT, MaintenanceOptions};
 pub use self::shell::ActorSetup;
@@ -90,6 +91,11 @@ impl Actors {
     /// Deletes an actor, even during a turn. Returns `None` if it did not exist.
     pub async fn delete(&self, actor: &ActorId) -> Result<Option<DeletedActor>, CallError> {
         self.shell.delete_actor(actor).await
+    }
+
+    /// Deletes the actors of a function that every node knows to be deleted.
+    pub async fn delete_all(&self, function: &FunctionKey) -> Result<DeletedActors, CallError> {
+        self.shell.delete_all(function).await
     }
 
     /// Durably arranges for an actor to be activated at `at_ms`, in milliseconds since 1970.

@@ -18,6 +18,9 @@ const UPLOAD_TIMEOUT: Duration = Duration::from_secs(1950);
 /// Longer than a node may take to fetch the parts of a package.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(150);
 
+/// A function may have millions of actors.
+const ACTOR_DELETION_TIMEOUT: Duration = Duration::from_secs(3600);
+
 impl ClusterClient {
     pub fn functions(&self, user: Option<&Name>) -> CliResult<FunctionsView> {
         self.json(request("GET", "/v1/functions").param("user", user))
@@ -62,8 +65,17 @@ impl ClusterClient {
         Ok(self.execute(req)?.into_body())
     }
 
-    pub fn delete_function(&self, function: &FunctionKey) -> CliResult<DeletedFunctionView> {
-        self.json(request("DELETE", format!("/v1/functions/{function}")))
+    pub fn delete_function(
+        &self,
+        function: &FunctionKey,
+        with_actors: bool,
+    ) -> CliResult<DeletedFunctionView> {
+        let req = request("DELETE", format!("/v1/functions/{function}"));
+        self.json(if with_actors {
+            req.flag("with_actors", true).timeout(ACTOR_DELETION_TIMEOUT)
+        } else {
+            req
+        })
     }
 }
 

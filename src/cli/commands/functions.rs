@@ -24,12 +24,16 @@ pub struct FunctionsArgs {
 /// Arguments of `faasm delete`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Example:
-  faasm delete alice/hello")]
+Examples:
+  faasm delete alice/hello
+  faasm delete alice/counter --with-actors")]
 pub struct DeleteArgs {
     /// Function to delete, with all its versions; NAME alone uses your own user.
     #[arg(value_name = "USER/NAME")]
     function: FunctionName,
+    /// Also delete its actors, with their variables, alarms and dead letters.
+    #[arg(long)]
+    with_actors: bool,
 }
 
 pub fn list(globals: &GlobalArgs, args: &FunctionsArgs) -> CliResult<()> {
@@ -45,7 +49,7 @@ pub fn list(globals: &GlobalArgs, args: &FunctionsArgs) -> CliResult<()> {
 
 pub fn delete(globals: &GlobalArgs, args: &DeleteArgs) -> CliResult<()> {
     let client = ClusterClient::find(globals)?;
-    let deleted = client.delete_function(&args.function.key(&client)?)?;
+    let deleted = client.delete_function(&args.function.key(&client)?, args.with_actors)?;
     for warning in &deleted.warnings {
         out::note(format_args!("faasm: warning: {warning}"));
     }

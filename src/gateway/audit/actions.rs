@@ -63,6 +63,7 @@ const RECORDED_PARAMETERS: &[&str] = &[
     "role",
     "running",
     "version_number",
+    "with_actors",
 ];
 /// Bounds the size of an event.
 const MAX_DETAIL_CHARS: usize = 200;

@@ -3,7 +3,7 @@
 use axum::extract::Request;
 use faasm_api::calls::{DeletedView, SubmittedView};
 use faasm_api::errors::split_result;
-use faasm_api::schedules::{DeletedFunctionView, LastRunView, ScheduleView, SchedulesView};
+use faasm_api::schedules::{LastRunView, ScheduleView, SchedulesView};
 use faasm_records::schedules::{self, LastRun, ScheduleRule, ScheduleSummary};
 use faasm_types::errno::Errno;
 use faasm_types::id::{FunctionKey, Name};
@@ -125,9 +125,8 @@ pub async fn delete(
     state::json_ok(&DeletedView { deleted: schedule.to_string() })
 }
 
-/// The response to the deletion of a function. Its schedules remain, because the function may be
-/// uploaded again, so the response warns about them.
-pub async fn after_function_deleted(gateway: &Gateway, function: &FunctionKey) -> HandlerResult {
+/// The schedules of a deleted function remain, because it may be uploaded again.
+pub async fn warnings_after_deletion(gateway: &Gateway, function: &FunctionKey) -> Vec<String> {
     let limit = MAX_NAMED_SCHEDULES as u32 + 1;
     let warn = |(at, name): (usize, &String)| {
         let schedule = format!("{}/{name}", function.user);
@@ -141,14 +140,13 @@ pub async fn after_function_deleted(gateway: &Gateway, function: &FunctionKey) -
             ),
         }
     };
-    let warnings = match schedules::names_calling(&gateway.handles.records, function, limit).await {
+    match schedules::names_calling(&gateway.handles.records, function, limit).await {
         Ok(names) => names.iter().enumerate().map(warn).collect(),
         Err(error) => vec![format!(
             "failed to check whether schedules call {function} ({}); see `faasm schedule ls`",
             error.code
         )],
-    };
-    state::json_ok(&DeletedFunctionView { deleted: function.to_string(), warnings })
+    }
 }
 
 fn not_found(schedule: &FunctionKey) -> ApiError {

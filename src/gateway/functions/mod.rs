@@ -6,8 +6,10 @@ pub mod versions;
 use axum::body::HttpBody;
 use axum::extract::Request;
 use faasm_api::calls::{FunctionView, FunctionsView, OPEN_MODE_WARNING, SETTINGS_HEADER};
+use faasm_api::schedules::DeletedFunctionView;
 use faasm_deploy::{Committed, ConfigChange, DeployError, Deployed};
 use faasm_types::id::FunctionKey;
+use faasm_util::plural::counted;
 use faasm_wire::function::FunctionEntry;
 use faasm_wire::function::package::{InvalidPackage, MAX_PACKAGE};
 use http::header::HOST;
@@ -146,11 +148,17 @@ pub fn change_response(view: &FunctionView) -> HandlerResult {
 }
 
 /// `DELETE /v1/functions/{user}/{name}`
-pub async fn delete(
-    gateway: Gateway,
-    FunctionPath(key): FunctionPath,
-    _: EmptyQuery,
-) -> HandlerResult {
-    faasm_deploy::delete(&gateway.handles, &key).await?;
-    crate::calls::schedules::after_function_deleted(&gateway, &key).await
+pub async fn delete(gateway: Gateway, FunctionPath(key): FunctionPath, uri: Uri) -> HandlerResult {
+    let mut warnings = Vec::new();
+    if request::parse_flag(uri.query(), "with_actors")? {
+        let deleted = faasm_deploy::delete_with_actors(&gateway.handles, &key).await?;
+        if deleted.dead_letters > 0 {
+            let dead_letters = counted(deleted.dead_letters, "dead letter");
+            warnings.push(format!("its actors were deleted with {dead_letters}"));
+        }
+    } else {
+        faasm_deploy::delete(&gateway.handles, &key).await?;
+    }
+    warnings.extend(crate::calls::schedules::warnings_after_deletion(&gateway, &key).await);
+    state::json_ok(&DeletedFunctionView { deleted: key.to_string(), warnings })
 }

@@ -50,6 +50,7 @@ fn registry(api: &mut OperationSet) {
     .with(settings_parameters)
     .returns::<FunctionView>();
     api.add("DELETE /v1/functions/{user}/{name}", "deleteFunction", "Remove a function")
+        .query("with_actors", Switch, "Also delete its actors, instead of failing if it has any.")
         .returns::<DeletedFunctionView>();
     api.add(
         "GET /v1/functions/{user}/{name}/versions",

@@ -142,5 +142,12 @@ fn remove(globals: &GlobalArgs, client: &ClusterClient, args: &RemoveActorsArgs)
         }
         Ok(true)
     };
-    bulk::apply_to(client, function, &args.keys, |_| true, delete)?.report(globals, "Deleted")
+    bulk::apply_to(client, function, &args.keys, |_| true, delete)?.report(globals, "Deleted")?;
+    if args.all && !client.actors(None, Some(function), None)?.actors.is_empty() {
+        out::note(format_args!(
+            "faasm: warning: messages have created actors of {function} again; to end that, run \
+             `faasm delete {function} --with-actors`"
+        ));
+    }
+    Ok(())
 }
