@@ -43,6 +43,9 @@ pub fn resolve(holders: &Holders, supply: MemorySupply) -> Option<(HolderId, Mem
     if let Some(id) = fitting_request(holders, supply) {
         return Some((id, MemoryDecision::GrantFromHeadroom));
     }
+    if let Some(id) = child_without_room(holders, supply) {
+        return Some((id, MemoryDecision::Deny));
+    }
     if held_by_unrelated_parents(holders) > supply.capacity / 4 {
         return None;
     }
@@ -55,7 +58,6 @@ pub fn resolve(holders: &Holders, supply: MemorySupply) -> Option<(HolderId, Mem
     let is_deadlocked = waiters(holders).any(|(_, holder, _)| holder.stalled >= grace);
     let held: u64 = holders.values().map(|holder| holder.size).sum();
     let only_starts_wait = waiters(holders).all(|(_, holder, _)| holder.size == 0);
-    // A child whose reservation cannot fit beside its ancestors starts without it.
     let reservation = waiters(holders).find(|(_, _, request)| {
         let is_hopeless = grace == DEPENDENCY_GRACE && held + request.bytes > supply.max_capacity;
         request.is_reservation && only_starts_wait && (is_hopeless || is_deadlocked)
@@ -66,6 +68,22 @@ pub fn resolve(holders: &Holders, supply: MemorySupply) -> Option<(HolderId, Mem
         None => return None,
     };
     Some((denied, MemoryDecision::Deny))
+}
+
+/// A child whose reservation cannot fit beside the waiting parents. It starts without one at once,
+/// because the children of the other parents are usually queued behind it.
+fn child_without_room(holders: &Holders, supply: MemorySupply) -> Option<HolderId> {
+    if waiters(holders).any(|(_, holder, _)| holder.size > 0) {
+        return None;
+    }
+    let held: u64 = holders.values().map(|holder| holder.size).sum();
+    let parents = dependents(holders).filter(|it| it.status.dependency == Some(WaitKind::Child));
+    let shallowest = parents.map(|parent| parent.group.depth).min()?;
+    let mut children = waiters(holders).filter(|(_, holder, _)| holder.group.depth > shallowest);
+    let (id, ..) = children.find(|(.., request)| {
+        request.is_reservation && held + request.bytes > supply.max_capacity
+    })?;
+    Some(id)
 }
 
 fn waiters(holders: &Holders) -> impl Iterator<Item = (HolderId, &Holder, MemoryRequest)> {

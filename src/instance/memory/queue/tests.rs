@@ -262,6 +262,18 @@ fn a_child_waits_longer_for_the_parent_of_its_cousin() {
 }
 
 #[test]
+fn a_child_starts_without_its_reservation_at_once_if_several_parents_hold_the_memory() {
+    let mut node = SimulatedNode::new();
+    for parent in [200, 200].map(|mib| node.call("alice", 0, mib)) {
+        node.block(parent, WaitKind::Child);
+    }
+    let [root, child] = [0, 1].map(|depth| node.call("alice", depth, 0));
+    node.reserve(root, 200);
+    node.reserve(child, 200);
+    assert_eq!(node.next(), Some((AT_ONCE, vec![(child, Deny)])));
+}
+
+#[test]
 fn the_largest_younger_call_fails_and_has_time_to_release_its_memory() {
     let mut node = SimulatedNode::new();
     let [_running, waiters @ ..] = [10, 400, 80, 5].map(|mib| node.call("alice", 0, mib));
