@@ -60,6 +60,12 @@ pub enum ActorEvent {
         scope: EvictionScope,
         count: usize,
     },
+    /// Asks these nodes to hibernate idle actors, if they keep a call from getting `cpus`
+    /// thousandths of a core.
+    CoresWanted {
+        nodes: Vec<NodeId>,
+        cpus: u32,
+    },
     /// The response to [`ActorEffect::Locate`]. See [`is_transient`](crate::is_transient).
     Located(ActorId, Result<NodeId, CallError>),
     Activation(CallId, ActivationEvent),

@@ -23,6 +23,8 @@ const STALLED_OUTBOX_MS: u64 = 250;
 pub(crate) const EVICTION_DIVISOR: usize = 8;
 /// The interval between evictions of the actors of a user who lacks memory.
 const EVICTION_INTERVAL_MS: u64 = 100;
+/// An actor keeps its reserved cores from waiting calls until it has been idle for this long.
+const IDLE_RESERVATION_MS: u64 = 250;
 
 /// The messages that a node is sending to actors, and the actors that it runs.
 pub struct ActorNode {
@@ -67,6 +69,11 @@ impl ActorNode {
                 step.send(owner, message, Bytes::new());
             }
             ActorEvent::Evict { scope, count } => self.evict(&scope, count, step),
+            ActorEvent::CoresWanted { nodes, cpus } => {
+                for node in nodes {
+                    step.send(node, ActorMessage::CoresWanted(cpus), Bytes::new());
+                }
+            }
             ActorEvent::Located(actor, node) => self.router.on_located(&actor, node, step),
             ActorEvent::Activation(id, event) => {
                 self.update(id, step, |it, step| it.handle(event, step));
@@ -129,6 +136,11 @@ impl ActorNode {
 
     pub(crate) fn route_state(&self, actor: &ActorId) -> Option<RouteState> {
         self.router.state(actor)
+    }
+
+    /// What the last node that was asked to start an actor has lacked, unless it has started since.
+    pub fn start_obstacle(&self, actor: &ActorId) -> Option<&CallError> {
+        self.router.start_obstacle(actor)
     }
 
     pub fn active_count(&self) -> usize {
@@ -223,6 +235,7 @@ impl ActorNode {
             ActorMessage::FromActivation(id, response) => {
                 self.router.on_response(id, response, body, step);
             }
+            ActorMessage::CoresWanted(cpus) => self.yield_cores(cpus, step),
             ActorMessage::Probe(probe) => {
                 deadlock::search(probe, &mut self.router, &self.activations, step);
             }
@@ -300,6 +313,23 @@ impl ActorNode {
             });
         }
         for (_, id) in victims {
+            self.update(id, step, Activation::hibernate);
+        }
+    }
+
+    fn yield_cores(&mut self, wanted_cpus: u32, step: &mut Step) {
+        let view = step.view;
+        if self.activations.is_empty() || wanted_cpus <= view.free_cpus() {
+            return;
+        }
+        let mut idle = self.sorted_by_time(&EvictionScope::default(), |it| it.idle_since_ms(step));
+        idle.retain(|(since_ms, id)| {
+            since_ms + IDLE_RESERVATION_MS <= step.now_ms
+                && view.reserves_cores(*id)
+                && view.can_hibernate(*id)
+        });
+        idle.truncate(idle.len().div_ceil(EVICTION_DIVISOR));
+        for (_, id) in idle {
             self.update(id, step, Activation::hibernate);
         }
     }

@@ -76,6 +76,14 @@ impl ClusterContext for FixedView {
         true
     }
 
+    fn reserves_cores(&self, _: CallId) -> bool {
+        false
+    }
+
+    fn free_cpus(&self) -> u32 {
+        0
+    }
+
     fn has_threads(&self, _: CallId) -> bool {
         false
     }

@@ -37,6 +37,10 @@ pub trait ClusterContext {
     fn memory_capacity(&self) -> u64;
     /// Whether an instance between turns holds nothing that hibernation would lose.
     fn can_hibernate(&self, activation: CallId) -> bool;
+    /// Whether an instance keeps cores from other calls even while it is idle.
+    fn reserves_cores(&self, activation: CallId) -> bool;
+    /// The cores that are neither reserved nor in use, in thousandths.
+    fn free_cpus(&self) -> u32;
     /// Whether an instance has threads that run between its turns.
     fn has_threads(&self, activation: CallId) -> bool;
     /// The children of which a local call needs one in order to continue, with their nodes. Empty

@@ -73,7 +73,7 @@ impl CallSpec {
     /// The thousandths of cores and the bytes that it reserves. Ranks reserve nothing, because they
     /// must start together, and neither does the initialization that an upload waits for. A message passes
     /// its reservation on to the actor that it creates.
-    pub(super) fn reservation(&self) -> (Option<u32>, u64) {
+    pub fn reservation(&self) -> (Option<u32>, u64) {
         let is_mpi = matches!(self.role, CallRole::Job(_) | CallRole::Rank(..));
         if is_mpi || self.role.target().is_some() || self.start == CallEntry::Initialize {
             return (None, 0);

@@ -239,6 +239,12 @@ impl Scheduler {
         self.lock().wait_reason(call)
     }
 
+    /// The cores that are neither reserved nor in use, in thousandths.
+    pub fn free_cpus(&self) -> u32 {
+        let here = self.lock().resources();
+        claim::total_cpus(&here).saturating_sub(here.demand)
+    }
+
     /// What this node's calls need. The cost grows with the number of queued batches.
     pub fn demand(&self) -> NodeDemand {
         self.lock().demand()

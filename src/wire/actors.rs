@@ -405,6 +405,9 @@ pub enum ActorMessage {
         request: u64,
         create: Option<ActorReservation>,
     },
+    /// The sender has queued calls, each of which needs this many thousandths of a core. Requires
+    /// protocol version 14.
+    CoresWanted(u32),
 }
 
 /// An activation, with the fields of the header that it has claimed.
@@ -423,6 +426,8 @@ pub enum OpenOutcome {
     Retry,
     Missing,
     Failed(CallError),
+    /// Like `Retry`, with what the node lacks. Requires protocol version 14.
+    Busy(CallError),
 }
 
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]

@@ -103,6 +103,8 @@ pub(crate) struct Activation {
     is_start_hurried: bool,
     /// Whether its instance has failed to start, so that it serves only such messages.
     is_without_instance: bool,
+    /// Why its instance could not start for now, which those nodes are told.
+    start_obstacle: Option<CallError>,
     /// The only request that arrived before the header was read.
     first_opener: Option<(NodeId, u64)>,
     /// The nodes that may have cached this location.
@@ -162,6 +164,7 @@ impl Activation {
             maintainers: BTreeSet::new(),
             is_start_hurried: false,
             is_without_instance: false,
+            start_obstacle: None,
             first_opener: None,
             routes: BTreeSet::new(),
             mailbox: Mailbox::new(id),
@@ -343,7 +346,8 @@ impl Activation {
         self.emit(ActivationEffect::Stop(reason), step);
         self.uncommitted_calls.withdraw(step);
         self.mailbox.close(None, step);
-        self.answer_openers(&OpenOutcome::Retry, step);
+        let obstacle = self.start_obstacle.take().filter(|_| step.view.is_finalized());
+        self.answer_openers(&obstacle.map_or(OpenOutcome::Retry, OpenOutcome::Busy), step);
         let recipients: BTreeSet<_> = self.journal.outbox().values().map(|it| &it.to).collect();
         let sender = SenderId::Outbox(self.header.creation);
         step.local

@@ -224,6 +224,7 @@ impl Activation {
             }
             Err(error) => {
                 self.phase = Phase::Releasing(StopReason::NotStarted);
+                self.start_obstacle = is_transient(&error).then(|| error.clone());
                 self.report_failure(error, step);
             }
         }

@@ -118,6 +118,10 @@ impl Router {
         self.routes.get(actor).map(Route::state)
     }
 
+    pub fn start_obstacle(&self, actor: &ActorId) -> Option<&CallError> {
+        self.routes.get(actor)?.start_obstacle.as_ref()
+    }
+
     /// The actor of a message that has not completed.
     pub fn recipient(&self, call: CallId) -> Option<&ActorId> {
         self.index.calls.get(&call).map(|(actor, _)| actor)

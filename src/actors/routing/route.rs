@@ -103,6 +103,8 @@ pub(super) struct Route {
     opened: u64,
     /// Whether the last such request was one for maintenance.
     is_opened_for_maintenance: bool,
+    /// What the last node that was asked to start the actor has lacked.
+    pub start_obstacle: Option<CallError>,
     /// The number of attempts to locate the actor since a message last completed.
     attempts: u32,
     /// When the other node last responded, or began to owe a response.
@@ -120,6 +122,7 @@ impl Route {
             location: None,
             opened: serial,
             is_opened_for_maintenance: false,
+            start_obstacle: None,
             attempts: 0,
             heard_ms: 0,
             streams: BTreeMap::new(),
@@ -250,6 +253,10 @@ impl Route {
                 self.connect(location, index, step);
             }
             _ if self.state != (RouteState::Opening { request }) => {}
+            OpenOutcome::Busy(obstacle) => {
+                self.start_obstacle = Some(obstacle);
+                self.relocate(step);
+            }
             OpenOutcome::Active(_) | OpenOutcome::Retry => self.relocate(step),
             OpenOutcome::Missing => {
                 let detail = format!("the actor {} does not exist", self.actor);
@@ -315,6 +322,7 @@ impl Route {
 
     fn connect(&mut self, new: ActorLocation, index: &mut RouteIndex, step: &mut Step) {
         (self.state, self.heard_ms) = (RouteState::Active, step.now_ms);
+        self.start_obstacle = None;
         if let Some(old) = self.location.replace(new).filter(|it| it.activation != new.activation) {
             index.activations.remove(&old.activation);
             // An actor that has lost its journal would not recognize a duplicate.

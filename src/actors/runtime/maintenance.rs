@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use faasm_scheduler::WaitReason;
-use faasm_types::id::CallId;
+use faasm_types::id::{CallId, NodeId};
 use faasm_util::clock;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
@@ -22,10 +22,12 @@ const PAUSE_FACTOR: u32 = 8;
 const MAX_PAUSE: Duration = Duration::from_millis(250);
 /// The interval of probes and gauges.
 const HOUSEKEEPING_TICKS: u64 = 25;
-/// The interval between evictions while calls wait for memory.
+/// The interval between evictions while calls wait for memory or cores.
 const EVICTION_TICKS: u64 = 5;
 /// A node without routes or activations sleeps for this many ticks at once.
 const IDLE_TICKS: u32 = 5;
+/// The number of other nodes that are asked for cores at once.
+const MAX_ASKED_NODES: usize = 8;
 /// The victim of a deadlock is its queued message with the greatest id, so only those are probed.
 const MAX_PROBES_PER_CALL: usize = 8;
 
@@ -53,7 +55,7 @@ impl Actor for ActorTicker {
         self.0.evictions.lock().clear();
         self.0.handle(ActorEvent::Tick);
         if ticks.is_multiple_of(EVICTION_TICKS) {
-            self.0.free_awaited_memory();
+            self.0.free_awaited_resources(ticks.is_multiple_of(HOUSEKEEPING_TICKS));
             self.0.report_memory_shortages();
         }
         if ticks.is_multiple_of(HOUSEKEEPING_TICKS) {
@@ -124,12 +126,38 @@ impl ActorShell {
         }
     }
 
-    /// Frees the memory of idle actors for the calls that wait for some.
-    fn free_awaited_memory(self: &Arc<Self>) {
+    /// Frees the memory and the reserved cores of idle actors for the calls that wait for some.
+    fn free_awaited_resources(self: &Arc<Self>, asks_peers: bool) {
         let active = self.tables.lock().node.active_count();
-        let waiting = || self.calls.node.scheduler.demand().waiting.into_iter();
-        if active > 0 && waiting().any(|it| it.reason == WaitReason::Memory && it.calls > 0) {
-            self.evict(EvictionScope::default(), active);
+        if active == 0 && !asks_peers {
+            return;
         }
+        let demand = self.calls.node.scheduler.demand();
+        for waiting in demand.waiting.into_iter().filter(|waiting| waiting.calls > 0) {
+            match waiting.reason {
+                WaitReason::Memory => self.evict(EvictionScope::default(), active),
+                WaitReason::Cores | WaitReason::PinnedNode => {
+                    let mut nodes = vec![self.calls.node.me];
+                    if asks_peers {
+                        nodes.extend(self.random_peers(MAX_ASKED_NODES));
+                    }
+                    let cpus = u32::try_from(waiting.cpus / waiting.calls).unwrap_or(u32::MAX);
+                    self.handle(ActorEvent::CoresWanted { nodes, cpus });
+                }
+                WaitReason::Data | WaitReason::InstanceLimit => {}
+            }
+        }
+    }
+
+    /// Up to `count` connected nodes that understand protocol version 14.
+    pub fn random_peers(&self, count: usize) -> Vec<NodeId> {
+        if !self.is_finalized() {
+            return Vec::new();
+        }
+        let node = &self.calls.node;
+        let mut peers: Vec<_> = node.connected().into_keys().filter(|it| *it != node.me).collect();
+        peers.sort_by_cached_key(|_| node.random_u128());
+        peers.truncate(count);
+        peers
     }
 }

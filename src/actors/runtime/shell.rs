@@ -286,9 +286,14 @@ impl ActorShell {
 
     /// Adds to the timeout of a message what it has probably waited for.
     fn explain_timeout(&self, node: &ActorNode, spec: &CallSpec, error: CallError) -> CallError {
-        let Some(shortage) = self.shortages.recent(&spec.key.user) else { return error };
         let target = spec.role.target().expect("the call is a message");
         let actor = ActorId { function: spec.key.clone(), key: target.key.clone() };
+        let Some(shortage) = self.shortages.recent(&spec.key.user) else {
+            let Some(obstacle) = node.start_obstacle(&actor) else { return error };
+            let detail =
+                format!("{}; the actor has not started: {}", error.detail, obstacle.detail);
+            return error.with_detail(detail);
+        };
         let has_started = node.route_state(&actor) == Some(RouteState::Active);
         if has_started && shortage != ActorShortage::Memory {
             return error;

@@ -1,5 +1,5 @@
-//! Remembers what each user's actors have recently waited for on this node. The protocol only tells
-//! a sender to retry, so the cause goes to the log, and into the errors of local messages.
+//! Remembers what each user's actors have recently waited for on this node, for its log and for the
+//! errors of its own messages. Other nodes learn of a cause only when a start gives up.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -91,6 +91,15 @@ impl ClusterContext for ShellView<'_> {
         })
     }
 
+    fn reserves_cores(&self, activation: CallId) -> bool {
+        let live = self.shell.calls.live(activation);
+        live.and_then(|live| live.spec.reservation().0).is_some_and(|cpus| cpus > 0)
+    }
+
+    fn free_cpus(&self) -> u32 {
+        self.shell.calls.node.scheduler.free_cpus()
+    }
+
     fn has_threads(&self, activation: CallId) -> bool {
         self.shell.calls.live(activation).is_some_and(|live| live.control.has_other_threads())
     }

@@ -446,3 +446,18 @@ fn an_actor_whose_wake_hook_traps_is_upgraded_and_then_gets_the_messages_that_ha
         assert_eq!(world.store[&actor(key)].memory, [0, 1 | FOLLOW_UP]);
     }
 }
+
+#[test]
+fn only_an_idle_actor_with_a_reservation_yields_to_the_calls_of_another_node() {
+    let mut world = cluster();
+    world.placing_on(NODES[1], |world| {
+        assert_eq!(["v1", "d1"].map(|key| world.call(key, Action::Add)), [Ok(0); 2]);
+        world.send(SENDER, "d2", Action::Sleep(5_000));
+        world.run_for(500);
+    });
+    for _ in 0..3 {
+        world.handle(NODES[0], ActorEvent::CoresWanted { nodes: NODES.to_vec(), cpus: 1_000 });
+        world.run_for(100);
+    }
+    assert_eq!(["v1", "d1", "d2"].map(|key| world.owner(key).is_some()), [true, false, true]);
+}

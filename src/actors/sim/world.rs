@@ -316,6 +316,14 @@ impl ClusterContext for SimView<'_> {
         !self.world.is_faulty()
     }
 
+    fn reserves_cores(&self, activation: CallId) -> bool {
+        self.world.shells[&activation].actor.key.as_str() != "v1"
+    }
+
+    fn free_cpus(&self) -> u32 {
+        0
+    }
+
     fn has_threads(&self, activation: CallId) -> bool {
         self.world.shells[&activation].actor.key.as_str() == "v2"
     }
