@@ -95,7 +95,7 @@ impl ActorStore {
             owner: _,
             claim: _,
         } = directory;
-        let HeaderExtension { dead_letters } = extension;
+        let HeaderExtension { dead_letters, moved: _ } = extension;
         let ActorReservation { cpus: millicores, memory: reserve_memory } = reservation;
         let size = actor.record_bytes();
         let manifest = ActorManifest {
@@ -128,7 +128,7 @@ impl ActorStore {
         }
         let reservation =
             ActorReservation { cpus: manifest.millicores, memory: manifest.reserve_memory };
-        let extension = HeaderExtension { dead_letters: manifest.dead_letters };
+        let extension = HeaderExtension { dead_letters: manifest.dead_letters, moved: None };
         let directory = ActorHeader {
             owner: None,
             claim: 0,

@@ -11,6 +11,7 @@ use faasm_wire::actors::{
     ActorHeader, ActorId, ActorMessage, ActorMode, ActorReservation, MessageId,
 };
 
+use crate::balance::MoveRequest;
 use crate::journal_records::JournalCheckpoint;
 use crate::message::{ActorReply, OutgoingMessage, TurnChanges};
 use crate::retained::{ReplyFile, SpilledOutput};
@@ -60,6 +61,8 @@ pub enum ActorEvent {
         scope: EvictionScope,
         count: usize,
     },
+    /// Moves some of the actors that are in use to another node, as far as they can leave.
+    Move(MoveRequest),
     /// Asks these nodes to hibernate idle actors, if they keep a call from getting `cpus`
     /// thousandths of a core.
     CoresWanted {

@@ -13,10 +13,12 @@
 //! | `journal_records`, `retained` | the encoding of journals, and their replies on disk |
 //! | `retry_policy` | when failed mail runs again |
 //! | `usage` | each user's share of the memory |
+//! | `balance` | how many actors move to which nodes |
 //! | `deadlock` | finding cycles of waiting calls |
 //! | [`runtime`] | the handle, and the shell that performs the effects |
 
 mod activation;
+mod balance;
 mod deadlock;
 mod event;
 mod journal_records;
@@ -35,6 +37,7 @@ mod usage;
 mod view;
 
 pub use self::activation::StoredBacklog;
+pub use self::balance::MoveRequest;
 pub use self::event::{
     ActivationEffect, ActivationEvent, ActorEffect, ActorEvent, ActorWrite, DeadLetterEvent,
     EvictionScope, StopReason, StoredChange, UpgradeSource, WriteFailure, WriteReceipt,

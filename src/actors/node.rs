@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use faasm_types::errno::CallError;
 use faasm_types::id::{CallId, Name, NodeId};
 use faasm_wire::actors::requests::ActorBacklog;
 use faasm_wire::actors::{ActorId, ActorMessage, MailRejection, MailboxResponse};
 use faasm_wire::consensus::SessionId;
 
 use crate::activation::{Activation, Purpose};
+use crate::balance::MoveRequest;
 use crate::deadlock;
 use crate::event::{ActorEffect, ActorEvent, EvictionScope};
 use crate::message::{Mail, OutboxCapacity, OutgoingMessage};
@@ -69,6 +71,7 @@ impl ActorNode {
                 step.send(owner, message, Bytes::new());
             }
             ActorEvent::Evict { scope, count } => self.evict(&scope, count, step),
+            ActorEvent::Move(request) => self.move_actors(request, step),
             ActorEvent::CoresWanted { nodes, cpus } => {
                 for node in nodes {
                     step.send(node, ActorMessage::CoresWanted(cpus), Bytes::new());
@@ -145,6 +148,12 @@ impl ActorNode {
 
     pub fn active_count(&self) -> usize {
         self.activations.len()
+    }
+
+    /// The number of activations that have recently had mail.
+    pub fn in_use_count(&self, view: &dyn ClusterContext) -> usize {
+        let step = Step::new(self.me, self.limits, view);
+        self.activations.values().filter(|it| it.is_in_use(&step)).count()
     }
 
     /// The number of messages in all mailboxes.
@@ -314,6 +323,21 @@ impl ActorNode {
         }
         for (_, id) in victims {
             self.update(id, step, Activation::hibernate);
+        }
+    }
+
+    fn move_actors(&mut self, request: MoveRequest, step: &mut Step) {
+        let MoveRequest { to, count, is_for_cores } = request;
+        let view = step.view;
+        let movable = self.activations.iter().filter(|(id, it)| {
+            it.may_move(step)
+                && (it.is_handling_mail() || !is_for_cores)
+                && view.can_move(**id, to)
+                && view.can_hibernate(**id)
+        });
+        let chosen: Vec<CallId> = movable.map(|(id, _)| *id).take(count).collect();
+        for id in chosen {
+            self.update(id, step, |it, step| it.request_move(to, step));
         }
     }
 

@@ -76,6 +76,10 @@ impl ClusterContext for FixedView {
         true
     }
 
+    fn can_move(&self, _: CallId, _: NodeId) -> bool {
+        true
+    }
+
     fn reserves_cores(&self, _: CallId) -> bool {
         false
     }

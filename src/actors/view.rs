@@ -37,6 +37,8 @@ pub trait ClusterContext {
     fn memory_capacity(&self) -> u64;
     /// Whether an instance between turns holds nothing that hibernation would lose.
     fn can_hibernate(&self, activation: CallId) -> bool;
+    /// Whether an instance is small enough to move, and may run on that node.
+    fn can_move(&self, activation: CallId, to: NodeId) -> bool;
     /// Whether an instance keeps cores from other calls even while it is idle.
     fn reserves_cores(&self, activation: CallId) -> bool;
     /// The cores that are neither reserved nor in use, in thousandths.

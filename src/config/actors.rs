@@ -19,10 +19,17 @@ pub struct ActorOptions {
     /// The maximum number of a user's active actors on one node. Near the limit, the least recently
     /// used ones hibernate.
     pub active_per_user: usize,
+    /// Whether busy actors move to and from this node, so that all nodes have a similar load.
+    pub rebalance: bool,
 }
 
 impl Default for ActorOptions {
     fn default() -> Self {
-        Self { idle: Duration::from_secs(60), mailbox: 1_024, active_per_user: 2_000 }
+        Self {
+            idle: Duration::from_secs(60),
+            mailbox: 1_024,
+            active_per_user: 2_000,
+            rebalance: true,
+        }
     }
 }

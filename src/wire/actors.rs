@@ -175,6 +175,16 @@ pub struct ActorHeader {
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct HeaderExtension {
     pub dead_letters: u32,
+    /// Set from the release that moves the actor until the next claim.
+    pub moved: Option<ActorMove>,
+}
+
+/// Tells senders where to activate an actor.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ActorMove {
+    pub to: NodeId,
+    /// In milliseconds since 1970.
+    pub at_ms: u64,
 }
 
 /// The recipient of a call that is a message, within the call's function.

@@ -13,6 +13,7 @@
 //! | `duplicates` | what a repeated message gets |
 //! | `maintenance` | upgrades, exports and imports, also of an actor that fails to start |
 //! | `memory` | when replies are spilled, and what waits for memory |
+//! | `moves` | when it may leave for another node |
 //! | `deletion` | what remains of an actor that deletes itself |
 
 mod call_table;
@@ -25,6 +26,7 @@ mod keyed_calls;
 mod mailbox;
 mod maintenance;
 mod memory;
+mod moves;
 mod ownership;
 mod senders;
 mod turns;
@@ -47,6 +49,7 @@ pub use self::journal::StoredBacklog;
 use self::keyed_calls::{UncommittedCalls, UnwrittenSettlements};
 pub(crate) use self::mailbox::MailProgress;
 use self::mailbox::{Delivery, Mailbox};
+use self::moves::Mobility;
 use self::senders::SpillSelection;
 use self::turns::Turn;
 use self::writes::{Batch, PendingWrite, WAKE_DELAY_MS};
@@ -141,6 +144,7 @@ pub(crate) struct Activation {
     spill: Option<SpillSelection>,
     duplicate: Option<PendingDuplicate>,
 
+    mobility: Mobility,
     used_ms: u64,
     /// The earliest times for another attempt, after a failure.
     next_read_ms: u64,
@@ -185,6 +189,7 @@ impl Activation {
             allowance: MemoryAllowance::default(),
             spill: None,
             duplicate: None,
+            mobility: Mobility::default(),
             used_ms: 0,
             next_read_ms: 0,
             next_compaction_ms: 0,

@@ -159,6 +159,7 @@ impl Activation {
             }
         };
         self.header = ActorHeader { owner: Some(session), claim: self.id.0, ..header };
+        self.mobility.on_claimed(self.header.extension.moved.take());
         if owner.is_some() && matches!(stored, Some((_, ActorMode::Volatile))) {
             // It has run since its checkpoint, which would silently rewind it.
             self.header.generation = header.generation.saturating_add(1);
@@ -216,6 +217,7 @@ impl Activation {
             Ok(journal) => {
                 (self.journal, self.phase, self.used_ms) = (journal, Phase::Serving, step.now_ms);
                 self.has_journal = true;
+                self.mobility.on_started(step.now_ms);
                 self.send_posts(self.journal.outbox().keys().copied(), step);
             }
             Err(error) if self.may_serve_without_instance(&error) => {

@@ -100,8 +100,8 @@ impl Activation {
 
     pub(super) fn must_leave(&self, step: &Step) -> bool {
         self.next_hibernation_ms <= step.now_ms
-            && step.view.is_draining()
             && !self.is_without_instance
+            && (step.view.is_draining() || self.is_moving(step))
     }
 
     pub(super) fn must_compact(&self, step: &Step) -> bool {
@@ -154,6 +154,7 @@ impl Activation {
             true => StoredChange::Append { image: Vec::new(), journal: Vec::new() },
             false => StoredChange::Checkpoint { journal: self.journal.checkpoint() },
         };
+        self.header.extension.moved = self.planned_move(step);
         self.write(PendingWrite::Hibernate, change, step);
     }
 
@@ -214,6 +215,7 @@ impl Activation {
         if result.is_err() && self.phase != Phase::Claiming {
             // The wake-up may not have been scheduled either.
             self.header.wake_ms = None;
+            self.header.extension.moved = None;
         }
         match result {
             Ok(receipt) => self.on_stored(write, receipt, step),
@@ -243,7 +245,10 @@ impl Activation {
                 }
             }
             PendingWrite::Checkpoint => self.is_dirty = false,
-            PendingWrite::Hibernate => self.stop(StopReason::Hibernated, step),
+            PendingWrite::Hibernate => {
+                self.stop(StopReason::Hibernated, step);
+                self.complete_move(step);
+            }
             PendingWrite::Upgrade(id) => {
                 self.mailbox.reply(id, ActorReply::new(Ok(0), Bytes::new()), step);
                 self.stop(StopReason::Upgraded, step);

@@ -24,6 +24,8 @@ use crate::{ActorEvent, DeadLetterEvent, TICK};
 const DELETE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The initial and maximum pause before a deletion is checked, and requested again.
 const DELETE_BACKOFF: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(500));
+/// How long senders try the node to which an actor was moved, unless that has claimed it.
+const MOVE_PREFERENCE_MS: u64 = 2_000;
 /// Enough for the deletions of a function's actors to share their writes to disk.
 const CONCURRENT_DELETIONS: usize = 32;
 
@@ -97,6 +99,11 @@ impl ActorShell {
         let stored = self.store.lookup(actor).await?;
         if let Some(owner) = stored.as_ref().and_then(|stored| self.store.live_owner(stored)) {
             return Ok(owner);
+        }
+        if let Some(moved) = stored.as_ref().and_then(|stored| stored.header().extension.moved)
+            && clock::now_ms().abs_diff(moved.at_ms) < MOVE_PREFERENCE_MS
+        {
+            return Ok(moved.to);
         }
         let function = self.calls.accounts.function(&actor.function)?;
         let reservation = stored.map_or(reservation, |stored| stored.header().reservation);

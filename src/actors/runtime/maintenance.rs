@@ -62,6 +62,7 @@ impl Actor for ActorTicker {
             self.0.probe_long_waits();
             self.0.forget_deleted_functions();
             self.0.update_gauges();
+            self.0.rebalance();
             self.0.shortages.forget_old();
             self.0.warnings.store(0, Ordering::Relaxed);
         }

@@ -16,7 +16,7 @@
 //! | `memory` | the `actors` budget, and spilled replies |
 //! | `launch`, `instance`, `host` | starting an instance, and feeding it |
 //! | `unawaited` | the logs of alarms and one-way messages |
-//! | `maintenance`, [`metrics`] | periodic work |
+//! | `maintenance`, `rebalancing`, [`metrics`] | periodic work |
 //! | `shutdown` | waiting for the actors of other nodes that stop |
 //!
 //! | child of the node | on failure | on shutdown |
@@ -37,6 +37,7 @@ mod management;
 mod memory;
 pub mod metrics;
 mod operations;
+mod rebalancing;
 mod shell;
 mod shortages;
 mod shutdown;

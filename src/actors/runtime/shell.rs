@@ -31,6 +31,7 @@ use super::instance::ActorInstance;
 use super::memory::ActorMemory;
 use super::metrics::ActorMetrics;
 use super::operations::{MAX_IMAGE_TRANSFERS, StoreOperation};
+use super::rebalancing::LoadHistory;
 use super::shortages::{ActorShortage, RecentShortages};
 use super::supervision::ActivationHandle;
 use super::transport::SendQueues;
@@ -69,6 +70,7 @@ pub(super) struct ActorShell {
     /// The scopes in which actors have been evicted in this tick.
     pub evictions: Mutex<BTreeSet<EvictionScope>>,
     pub shortages: RecentShortages,
+    pub load: Mutex<LoadHistory>,
     pub memory: ActorMemory,
     pub image_transfers: Arc<Semaphore>,
     pub is_stopping: AtomicBool,
@@ -119,6 +121,7 @@ impl ActorShell {
             placements: Mutex::default(),
             evictions: Mutex::default(),
             shortages: RecentShortages::default(),
+            load: Mutex::default(),
             memory,
             image_transfers: Arc::new(Semaphore::new(MAX_IMAGE_TRANSFERS)),
             is_stopping: AtomicBool::new(false),

@@ -88,6 +88,7 @@ impl ActorShell {
 
     fn respond_to(&self, request: ActorRequest) -> ActorResponse {
         match request {
+            ActorRequest::Load => ActorResponse::Load(self.load()),
             ActorRequest::Backlog(actor) => {
                 let backlog = |actor| self.tables.lock().node.backlog(&actor);
                 ActorResponse::Backlog(actor.parse().ok().and_then(backlog))

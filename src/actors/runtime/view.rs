@@ -13,6 +13,9 @@ use faasm_wire::objects::ObjectOwner;
 use super::shell::ActorShell;
 use crate::{ClusterContext, PROBE_DELAY, RetryPolicy};
 
+/// A move stops an actor while its memory is stored and restored.
+const MAX_MOVED_BYTES: u64 = 64 << 20;
+
 static CLOCK_ORIGIN: LazyLock<Instant> = LazyLock::new(clock::now);
 
 /// Caches what a tick needs for every activation.
@@ -88,6 +91,17 @@ impl ClusterContext for ShellView<'_> {
             live.control.can_hibernate()
                 && live.children().is_none_or(|it| it.unfinished == 0)
                 && !objects.is_some_and(|it| it.client(user, owner).owns_objects())
+        })
+    }
+
+    /// The scheduler has placed an actor with a reservation where that fits.
+    fn can_move(&self, activation: CallId, to: NodeId) -> bool {
+        self.shell.calls.live(activation).is_some_and(|live| {
+            let (cpus, memory) = live.spec.reservation();
+            cpus.unwrap_or(0) == 0
+                && memory == 0
+                && (live.spec.needs.pin.is_empty() || live.spec.needs.pin.contains(&to))
+                && live.peak_memory.load(Ordering::Relaxed) <= MAX_MOVED_BYTES
         })
     }
 

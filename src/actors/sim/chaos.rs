@@ -4,7 +4,7 @@ use faasm_types::id::NodeId;
 
 use super::clients::{Action, Source};
 use super::world::{LEASE_MS, NODES, World};
-use crate::{ActivationEvent, ActorEvent, RetryPolicy};
+use crate::{ActivationEvent, ActorEvent, MoveRequest, RetryPolicy};
 
 const ROUNDS: usize = 120;
 const ACTORS: [&str; 8] = ["d1", "d1", "d2", "v1", "v2", "dx", "dsx", "vx"];
@@ -66,7 +66,11 @@ fn fail_node(world: &mut World, node: NodeId) {
 
 fn disturb_actors(world: &mut World, node: NodeId) {
     match world.between(0..12) {
-        0..4 => world.handle(node, ActorEvent::Evict { scope: Default::default(), count: 2 }),
+        0..2 => world.handle(node, ActorEvent::Evict { scope: Default::default(), count: 2 }),
+        2..4 => {
+            let request = MoveRequest { to: world.pick(&NODES), count: 4, is_for_cores: false };
+            world.handle(node, ActorEvent::Move(request));
+        }
         4..7 => world.delete(node, world.pick(&["dx", "vx"])),
         7..9 => world.workload.save_hook_traps ^= true,
         9 => world.workload.quota_exhausted_until = world.now + world.between(0..500),

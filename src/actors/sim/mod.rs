@@ -7,7 +7,7 @@
 //! - writes that are rejected, or that time out and may take effect much later;
 //! - a lack of memory, and spills that fail;
 //! - traps, also of alarms and one-way messages with and without retries;
-//! - failed starts and upgrades, evictions, cancellations and deletions.
+//! - failed starts and upgrades, evictions, moves, cancellations and deletions.
 //!
 //! The [`invariants`] are checked throughout, and again after all faults are healed.
 //!

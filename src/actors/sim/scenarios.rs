@@ -9,7 +9,7 @@ use faasm_wire::actors::failures::MailOrigin;
 use super::clients::{Action, Source, actor};
 use super::guests::{FOLLOW_UP, PAYMENTS};
 use super::world::{LEASE_MS, NODES, PlantedBug, World};
-use crate::{ActorEvent, MessageWaiter, RetryPolicy};
+use crate::{ActorEvent, MessageWaiter, MoveRequest, RetryPolicy};
 
 const SENDER: Source = Source::Node(NODES[0]);
 
@@ -460,4 +460,20 @@ fn only_an_idle_actor_with_a_reservation_yields_to_the_calls_of_another_node() {
         world.run_for(100);
     }
     assert_eq!(["v1", "d1", "d2"].map(|key| world.owner(key).is_some()), [true, false, true]);
+}
+
+#[test]
+fn a_busy_actor_moves_once_and_loses_no_variable_and_no_message() {
+    for key in ["d1", "v1"] {
+        let mut world = cluster();
+        world.placing_on(NODES[1], |world| assert_eq!(world.call(key, Action::Add), Ok(0)));
+        let tokens = [Action::Sleep(100); 400].map(|action| world.send(SENDER, key, action));
+        for (from, to) in [(NODES[1], NODES[2]), (NODES[2], NODES[1])] {
+            world.run_for(12_000);
+            world.handle(from, ActorEvent::Move(MoveRequest { to, count: 1, is_for_cores: true }));
+            world.run_for(1_000);
+            assert_eq!(world.owner(key), Some(NODES[2]));
+        }
+        assert_eq!(tokens.map(|it| world.outcome(it)), tokens.map(|it| Ok(it as u64)));
+    }
 }

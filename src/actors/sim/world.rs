@@ -255,6 +255,8 @@ impl World {
 
     fn locate(&mut self, node: NodeId, actor: ActorId) {
         let owner = self.live_owner(&actor).filter(|_| !self.is_faulty());
+        let moved = self.store.get(&actor).and_then(|it| it.header.extension.moved);
+        let owner = owner.or(moved.filter(|it| self.now < it.at_ms + 5_000).map(|it| it.to));
         let found = match self.is_isolated(node) {
             true => Err(CallError::new(Errno::Unavailable, "no quorum")),
             false => Ok(owner.or(self.placement).unwrap_or_else(|| self.pick(&NODES))),
@@ -314,6 +316,10 @@ impl ClusterContext for SimView<'_> {
 
     fn can_hibernate(&self, _: CallId) -> bool {
         !self.world.is_faulty()
+    }
+
+    fn can_move(&self, _: CallId, _: NodeId) -> bool {
+        true
     }
 
     fn reserves_cores(&self, activation: CallId) -> bool {

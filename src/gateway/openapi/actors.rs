@@ -44,7 +44,7 @@ pub fn describe(api: &mut OperationSet) {
         .query("timeout", Time, TIMEOUT)
         .query(
             "force",
-            Flag,
+            Switch,
             "Stop an actor that cannot hibernate, if a second instance does not fit.",
         )
         .returns::<ActorUpgradeView>();

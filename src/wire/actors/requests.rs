@@ -8,12 +8,24 @@ use super::ActorAddress;
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum ActorRequest {
     Backlog(ActorAddress),
+    Load,
 }
 
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum ActorResponse {
     /// `None` unless the actor has started on the node.
     Backlog(Option<ActorBacklog>),
+    /// `None` if the node takes no further actors.
+    Load(Option<ActorLoad>),
+}
+
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ActorLoad {
+    pub cores: u32,
+    /// The average of the last seconds, in thousandths of a core.
+    pub demand: u32,
+    /// The actors that have recently had mail.
+    pub actors: u32,
 }
 
 /// What an actor has yet to do, in numbers of messages.
