@@ -78,23 +78,62 @@ pub struct StoredHeader {
     pub layout: RecordLayout,
     /// The actor's key, encrypted with the cluster key. Once it exists, new records are encrypted.
     pub wrapped_key: Option<String>,
+    /// Set once it has been written during a backup. It is archived in the extension.
+    #[rkyv(with = rkyv::with::Skip)]
+    pub stamp: Option<CutStamp>,
+}
+
+/// Says what an actor was at the instant of a cut.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CutStamp {
+    pub cut: u64,
+    /// `None` if it did not exist, or has been copied to another value.
+    pub prefix: Option<CutPrefix>,
+}
+
+/// The length that a value had, and the fields of its header that claims and commits can change.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CutPrefix {
+    pub len: u64,
+    pub wake_ms: Option<u64>,
+    pub dead_letters: u32,
+    pub has_image: bool,
+    pub was_deleted: bool,
+    /// Whether it was a volatile actor with an owner, whose records are out of date.
+    pub was_outdated: bool,
 }
 
 /// The second archive of the extended format.
 #[derive(Archive, Serialize, Deserialize, PartialEq, Default)]
 struct StoredExtension {
     directory: HeaderExtension,
+    stamp: Option<CutStamp>,
 }
 
 impl StoredHeader {
     /// The header of an actor without records.
     pub fn new(directory: ActorHeader, code: PinnedCode) -> Self {
         let (first_version, layout) = (code.number, RecordLayout::default());
-        Self { directory, code, first_version, upgrade: None, layout, wrapped_key: None }
+        Self {
+            directory,
+            code,
+            first_version,
+            upgrade: None,
+            layout,
+            wrapped_key: None,
+            stamp: None,
+        }
+    }
+
+    /// Whether the lengths in it are possible for a value of `len` bytes.
+    pub fn fits(&self, len: u64) -> bool {
+        let checkpoint_end = self.layout.checkpoint_bytes.saturating_add(HEADER_BYTES as u64);
+        let prefix_len = self.stamp.and_then(|stamp| stamp.prefix).map_or(len, |prefix| prefix.len);
+        [checkpoint_end, prefix_len, len].is_sorted()
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let extension = StoredExtension { directory: self.directory.extension };
+        let extension = StoredExtension { directory: self.directory.extension, stamp: self.stamp };
         let mut archives = vec![faasm_wire::encode(self)];
         let mut bytes = vec![FORMAT_VERSION];
         if extension != StoredExtension::default() {
@@ -124,6 +163,7 @@ impl StoredHeader {
             _ => return None,
         };
         header.directory.extension = extension.directory;
+        header.stamp = extension.stamp;
         Some(header)
     }
 }

@@ -18,10 +18,12 @@
 //! | `read`, `write` | Streaming records from and to the state |
 //! | `pins` | Binding actors to function versions, and finding unused versions |
 //! | `list` | Listings |
+//! | `cut` | Preserving all actors as of one instant, for backups |
 //! | `transfer` | Export and import, for backups |
 //! | `cluster` | What the store needs from the other components |
 
 mod cluster;
+mod cut;
 mod error;
 mod header;
 mod list;

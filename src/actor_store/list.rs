@@ -61,7 +61,8 @@ impl ActorStore {
         Ok(page)
     }
 
-    async fn list_with_deleted(
+    /// Like [`Self::list`], with deletion markers.
+    pub async fn list_with_deleted(
         &self,
         scope: &ActorScope,
         after: Option<&ActorId>,
@@ -96,7 +97,7 @@ impl ActorStore {
         self.scan_with_deleted(scope).try_filter(|actor| std::future::ready(actor.exists())).boxed()
     }
 
-    pub(crate) fn scan_with_deleted<'a>(
+    pub fn scan_with_deleted<'a>(
         &'a self,
         scope: &'a ActorScope,
     ) -> BoxStream<'a, Result<StoredActor, ActorStoreError>> {

@@ -13,7 +13,7 @@ use tokio::task::{JoinError, JoinHandle};
 use crate::error::ActorStoreError;
 use crate::header::HEADER_BYTES;
 use crate::record::{ActorRecord, PREFIX_BYTES, RecordCodec, RecordKind, decode_prefix};
-use crate::store::{ActorStore, state_key};
+use crate::store::{ActorStore, key_at};
 use crate::stored::StoredActor;
 
 /// The encoded records of a revision, in fragments of at most 1 MiB.
@@ -62,7 +62,7 @@ async fn read_range(
     if let Some(bytes) = read_own_replica(&store, &actor, range.clone()).await? {
         return Ok(bytes);
     }
-    let value = store.value(&actor.id);
+    let value = store.value_at(&actor.id, actor.copied_for);
     let read = match value.read_written((range.start, range.end), Some(actor.revision)).await {
         Err(StateError::Rejected(OpRejection::Retry)) => return Err(ActorStoreError::Conflict),
         read => read.map_err(|error| ActorStoreError::of_read(&actor.id, error))?,
@@ -80,7 +80,8 @@ async fn read_own_replica(
     actor: &StoredActor,
     range: Range<u64>,
 ) -> Result<Option<Bytes>, ActorStoreError> {
-    let (global, key, revision) = (store.global.clone(), state_key(&actor.id), actor.revision);
+    let key = key_at(&actor.id, actor.copied_for);
+    let (global, revision) = (store.global.clone(), actor.revision);
     let own = global.stored_version(&key).map(|(version, _)| version);
     let Some(own) = own.filter(|own| (actor.records_since..=revision).contains(own)) else {
         return Ok(None);

@@ -10,7 +10,7 @@ use faasm_state::overview::NodeOverview;
 use faasm_state::stream::GlobalValue;
 use faasm_types::id::{FunctionKey, NodeId};
 use faasm_wire::actors::{ActorId, ActorKey};
-use faasm_wire::state::shards::{ACTOR_KEY_PREFIX, StateKey};
+use faasm_wire::state::shards::{ACTOR_COPY_PREFIX, ACTOR_KEY_PREFIX, StateKey};
 use faasm_wire::state::{ByteExtent, CHUNK, OpRejection, WriteCondition};
 
 use crate::cluster::{NodeStoreCluster, StoreCluster};
@@ -37,8 +37,25 @@ pub fn state_key(id: &ActorId) -> StateKey {
 
 /// The inverse of [`state_key`].
 pub fn actor_id(value: &StateKey) -> Option<ActorId> {
-    let (name, key) = value.key.strip_prefix(ACTOR_KEY_PREFIX)?.split_once('/')?;
-    let function = FunctionKey::new(&value.user, name).ok()?;
+    parse_actor(&value.user, value.key.strip_prefix(ACTOR_KEY_PREFIX)?)
+}
+
+/// The key of an actor's copy for a cut, or else of the actor itself.
+pub fn key_at(id: &ActorId, cut: Option<u64>) -> StateKey {
+    let Some(cut) = cut else { return state_key(id) };
+    let key = format!("{ACTOR_COPY_PREFIX}{cut}/{}/{}", id.function.name, id.key.as_str());
+    StateKey { user: id.function.user.to_string(), key }
+}
+
+/// The inverse of [`key_at`] for a copy.
+pub fn parse_copy_key(value: &StateKey) -> Option<(u64, ActorId)> {
+    let (cut, actor) = value.key.strip_prefix(ACTOR_COPY_PREFIX)?.split_once('/')?;
+    Some((cut.parse().ok()?, parse_actor(&value.user, actor)?))
+}
+
+fn parse_actor(user: &str, name_and_key: &str) -> Option<ActorId> {
+    let (name, key) = name_and_key.split_once('/')?;
+    let function = FunctionKey::new(user, name).ok()?;
     Some(ActorId { function, key: ActorKey::new(key).ok()? })
 }
 
@@ -49,7 +66,11 @@ impl ActorStore {
     }
 
     pub(crate) fn value(&self, id: &ActorId) -> GlobalValue {
-        GlobalValue::new(self.global.clone(), state_key(id))
+        self.value_at(id, None)
+    }
+
+    pub(crate) fn value_at(&self, id: &ActorId, cut: Option<u64>) -> GlobalValue {
+        GlobalValue::new(self.global.clone(), key_at(id, cut))
     }
 
     /// Reads the current revision, with one linearizable request.
@@ -62,14 +83,24 @@ impl ActorStore {
         &self,
         id: &ActorId,
     ) -> Result<Option<StoredActor>, ActorStoreError> {
-        let first = match self.value(id).read_first(ByteExtent { off: 0, len: CHUNK }).await {
+        self.lookup_at(id, None).await
+    }
+
+    pub(crate) async fn lookup_at(
+        &self,
+        id: &ActorId,
+        cut: Option<u64>,
+    ) -> Result<Option<StoredActor>, ActorStoreError> {
+        let first = match self.value_at(id, cut).read_first(ByteExtent { off: 0, len: CHUNK }).await
+        {
             Err(StateError::Rejected(OpRejection::Missing)) => return Ok(None),
             first => first.map_err(|error| ActorStoreError::of_read(id, error))?,
         };
         let header = StoredHeader::decode(&first.bytes)
-            .filter(|header| header.layout.checkpoint_bytes <= first.len - HEADER_BYTES as u64)
+            .filter(|header| header.fits(first.len))
             .ok_or_else(|| ActorStoreError::Damaged(id.clone(), "its header is invalid"))?;
         let mut actor = StoredActor::new(id.clone(), header, first.version, first.len);
+        actor.copied_for = cut;
         if first.bytes.len() as u64 == first.len {
             actor.inline_records = Some(first.bytes.slice(HEADER_BYTES..));
         }
@@ -83,6 +114,7 @@ impl ActorStore {
     }
 
     pub async fn delete(&self, actor: &StoredActor) -> Result<(), ActorStoreError> {
+        let (_, actor) = self.preserve(actor).await?;
         self.value(&actor.id).delete(WriteCondition::Version(actor.revision)).await?;
         Ok(())
     }

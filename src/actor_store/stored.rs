@@ -13,12 +13,16 @@ use crate::header::{HEADER_BYTES, StoredHeader};
 pub const DELETED_GENERATION: u64 = 0;
 /// A smaller log is read in one request, so that compacting it would gain little.
 const MIN_COMPACTED_LOG: u64 = 1 << 20;
+/// During a backup, a compaction must first copy the actor, and so waits for a larger log.
+const CUT_COMPACTION_FACTOR: u64 = 4;
 
 /// An actor as it was read or written. A write that is based on it fails if the actor has changed
 /// since. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct StoredActor {
     pub(crate) id: ActorId,
+    /// The cut for which it was copied, if this is not the actor's own value.
+    pub(crate) copied_for: Option<u64>,
     pub(crate) header: Arc<StoredHeader>,
     pub(crate) revision: ValueVersion,
     /// All revisions from this one on are known to have the same records.
@@ -31,7 +35,15 @@ pub struct StoredActor {
 impl StoredActor {
     pub(crate) fn new(id: ActorId, header: StoredHeader, revision: ValueVersion, len: u64) -> Self {
         let header = Arc::new(header);
-        Self { id, header, revision, records_since: revision, len, inline_records: None }
+        Self {
+            id,
+            copied_for: None,
+            header,
+            revision,
+            records_since: revision,
+            len,
+            inline_records: None,
+        }
     }
 
     pub fn id(&self) -> &ActorId {
@@ -42,7 +54,8 @@ impl StoredActor {
         self.header.directory
     }
 
-    pub(crate) fn exists(&self) -> bool {
+    /// False for a deletion marker.
+    pub fn exists(&self) -> bool {
         self.header.directory.generation != DELETED_GENERATION
     }
 
@@ -76,7 +89,9 @@ impl StoredActor {
     /// Whether the log has outgrown the checkpoint. Compacting only then keeps the cost of
     /// checkpoints proportional to that of the commits.
     pub fn needs_compaction(&self) -> bool {
-        self.log_bytes() > self.checkpoint_bytes().max(MIN_COMPACTED_LOG)
+        let needs_copy = self.header.stamp.is_some_and(|stamp| stamp.prefix.is_some());
+        let factor = if needs_copy { CUT_COMPACTION_FACTOR } else { 1 };
+        self.log_bytes() > factor * self.checkpoint_bytes().max(MIN_COMPACTED_LOG)
     }
 
     /// Its stored header with another directory entry.

@@ -3,18 +3,18 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use faasm_cipher::CipherKey;
-use faasm_wire::actors::{ActorHeader, ActorId, ActorMode, ActorReservation, HeaderExtension};
+use faasm_wire::actors::{
+    ActorHeader, ActorId, ActorMode, ActorReservation, HeaderExtension, RESTORE_GRACE_MS,
+};
 use faasm_wire::function::FunctionEntry;
-use faasm_wire::state::WriteCondition;
 use serde::{Deserialize, Serialize};
 
 use crate::error::ActorStoreError;
-use crate::header::{HEADER_BYTES, PinnedCode, RecordLayout, StoredHeader};
+use crate::header::{PinnedCode, RecordLayout, StoredHeader};
 use crate::read::StoredFragments;
 use crate::store::ActorStore;
-use crate::stored::StoredActor;
+use crate::stored::{DELETED_GENERATION, StoredActor};
 use crate::write::ValueUpdate;
 
 /// The parts of a header that are valid in any cluster. Backups contain its JSON.
@@ -39,6 +39,10 @@ fn is_zero(count: &u32) -> bool {
 }
 
 impl ActorManifest {
+    pub fn is_deletion_marker(&self) -> bool {
+        self.generation == DELETED_GENERATION
+    }
+
     /// Whether the actor can run with these versions of its function.
     pub fn can_run(&self, versions: &[Arc<FunctionEntry>]) -> bool {
         versions.iter().any(|entry| !self.layout.has_image || PinnedCode::of(entry) == self.code)
@@ -69,7 +73,7 @@ impl ActorImport {
 
     /// Creates or replaces the actor. [`ActorManifest::size`] bytes must have been written.
     pub async fn commit(self) -> Result<(), ActorStoreError> {
-        self.0.commit(None).await.map(drop)
+        self.0.commit().await.map(drop)
     }
 }
 
@@ -78,14 +82,18 @@ impl ActorStore {
     /// are out of date while it has an owner, so it is exported empty, in its next generation.
     pub async fn export(&self, mut actor: StoredActor) -> Result<ActorExport, ActorStoreError> {
         if actor.mode() == ActorMode::Volatile && actor.header().owner.is_some() {
-            let generation = actor.header().generation + 1;
-            let directory = ActorHeader { generation, wake_ms: None, ..actor.header() };
-            actor.header = Arc::new(StoredHeader::new(directory, actor.header.code));
-            (actor.len, actor.inline_records) = (HEADER_BYTES as u64, Some(Bytes::new()));
+            actor = actor.restarted();
         }
         // No `..`: a new field has to say whether a backup keeps it.
-        let StoredHeader { directory, code, first_version, layout, upgrade: _, wrapped_key: _ } =
-            *actor.header;
+        let StoredHeader {
+            directory,
+            code,
+            first_version,
+            layout,
+            upgrade: _,
+            wrapped_key: _,
+            stamp: _,
+        } = *actor.header;
         let ActorHeader {
             creation,
             generation,
@@ -95,7 +103,7 @@ impl ActorStore {
             owner: _,
             claim: _,
         } = directory;
-        let HeaderExtension { dead_letters, moved: _ } = extension;
+        let HeaderExtension { dead_letters, moved: _, restored_ms: _ } = extension;
         let ActorReservation { cpus: millicores, memory: reserve_memory } = reservation;
         let size = actor.record_bytes();
         let manifest = ActorManifest {
@@ -114,12 +122,13 @@ impl ActorStore {
         Ok(ActorExport { manifest, key, records: StoredFragments::new(self, actor) })
     }
 
-    /// Starts to import an actor, which will be hibernated.
+    /// Starts to import an actor, which will be hibernated. `restored_ms` requires protocol version 14.
     pub async fn import(
         &self,
         id: &ActorId,
         manifest: &ActorManifest,
         key: Option<CipherKey>,
+        restored_ms: Option<u64>,
     ) -> Result<ActorImport, ActorStoreError> {
         let ActorManifest { creation, generation, wake_ms, code, first_version, layout, .. } =
             *manifest;
@@ -128,7 +137,11 @@ impl ActorStore {
         }
         let reservation =
             ActorReservation { cpus: manifest.millicores, memory: manifest.reserve_memory };
-        let extension = HeaderExtension { dead_letters: manifest.dead_letters, moved: None };
+        let extension =
+            HeaderExtension { dead_letters: manifest.dead_letters, moved: None, restored_ms };
+        // The wake-up of a deletion marker removes it.
+        let earliest_removal_ms = restored_ms.filter(|_| manifest.is_deletion_marker());
+        let wake_ms = wake_ms.max(earliest_removal_ms.map(|at_ms| at_ms + RESTORE_GRACE_MS));
         let directory = ActorHeader {
             owner: None,
             claim: 0,
@@ -143,6 +156,6 @@ impl ActorStore {
         if let Some(key) = key {
             header.wrapped_key = Some(self.cluster.wrap_key(id, key).await?);
         }
-        Ok(ActorImport(ValueUpdate::replacing(self, id, header, WriteCondition::Any)))
+        Ok(ActorImport(ValueUpdate::overwriting(self, id, None, header)))
     }
 }

@@ -10,12 +10,23 @@ use crate::record::{ActorRecord, RecordCodec, RecordKind};
 use crate::store::ActorStore;
 use crate::stored::StoredActor;
 
+/// What a write depends on.
+enum WriteBase {
+    /// The actor must not exist.
+    Missing,
+    Appends(StoredActor),
+    Replaces(StoredActor),
+    /// Nothing, for a restore and for the copy of an actor.
+    Anything,
+}
+
 /// A write to an actor's value that has not been committed.
 pub struct ValueUpdate {
+    store: ActorStore,
     id: ActorId,
     header: StoredHeader,
     value: ValueWriter<()>,
-    commit: ValueCommit,
+    base: WriteBase,
     /// The last fragment so far.
     buffer: Vec<u8>,
     /// The offset in the value at which the buffer ends.
@@ -23,31 +34,36 @@ pub struct ValueUpdate {
 }
 
 impl ValueUpdate {
-    /// Starts a new value. Its first fragment has zeros in place of the header, because replicas
-    /// adopt staged data without copying it only if it is aligned.
-    pub fn replacing(
+    /// Starts a new value for an actor, or for its copy for a cut. Its first fragment has zeros in
+    /// place of the header, because replicas adopt staged data without copying it only if it is aligned.
+    pub fn overwriting(
         store: &ActorStore,
         id: &ActorId,
+        cut: Option<u64>,
         header: StoredHeader,
-        condition: WriteCondition,
     ) -> Self {
         Self {
+            store: store.clone(),
             id: id.clone(),
             header,
-            value: ValueWriter::new(store.value(id), 0),
-            commit: ValueCommit { replace: true, condition },
+            value: ValueWriter::new(store.value_at(id, cut), 0),
+            base: WriteBase::Anything,
             buffer: vec![0; HEADER_BYTES],
             end: HEADER_BYTES as u64,
         }
     }
 
+    fn replacing(store: &ActorStore, id: &ActorId, header: StoredHeader, base: WriteBase) -> Self {
+        Self { base, ..Self::overwriting(store, id, None, header) }
+    }
+
     fn appending(store: &ActorStore, actor: &StoredActor, header: StoredHeader) -> Self {
-        let condition = WriteCondition::Version(actor.revision);
         Self {
+            store: store.clone(),
             id: actor.id.clone(),
             header,
             value: ValueWriter::new(store.value(&actor.id), actor.len),
-            commit: ValueCommit { replace: false, condition },
+            base: WriteBase::Appends(actor.clone()),
             buffer: Vec::new(),
             end: actor.len,
         }
@@ -78,13 +94,33 @@ impl ValueUpdate {
         self.extend(&body).await
     }
 
-    /// `stored` is the header that the value would keep otherwise. Most commits do not change it.
-    pub async fn commit(
-        mut self,
-        stored: Option<&StoredHeader>,
-    ) -> Result<StoredActor, ActorStoreError> {
-        let mut header =
-            if stored == Some(&self.header) { Vec::new() } else { self.header.encode() };
+    /// Gives the header its stamp for a backup's cut, and returns the terms of the write.
+    async fn stamp(&mut self) -> Result<ValueCommit, ActorStoreError> {
+        let (stamp, condition) = match &self.base {
+            WriteBase::Missing => (self.store.stamp_after(None).await?, WriteCondition::Missing),
+            WriteBase::Appends(actor) => (
+                self.store.stamp_after(Some(actor)).await?,
+                WriteCondition::Version(actor.revision),
+            ),
+            WriteBase::Replaces(actor) => {
+                let (stamp, actor) = self.store.preserve(actor).await?;
+                (stamp, WriteCondition::Version(actor.revision))
+            }
+            WriteBase::Anything => (None, WriteCondition::Any),
+        };
+        self.header.stamp = stamp;
+        Ok(ValueCommit { replace: !matches!(self.base, WriteBase::Appends(_)), condition })
+    }
+
+    pub async fn commit(mut self) -> Result<StoredActor, ActorStoreError> {
+        let commit = self.stamp().await?;
+        let mut header = match &self.base {
+            // Most commits do not change the header, and need not write it.
+            WriteBase::Appends(actor) if *actor.header == self.header && self.end > actor.len => {
+                Vec::new()
+            }
+            _ => self.header.encode(),
+        };
         let is_whole_value = self.buffer.len() as u64 == self.end;
         if is_whole_value {
             self.buffer[..HEADER_BYTES].copy_from_slice(&std::mem::take(&mut header));
@@ -92,7 +128,7 @@ impl ValueUpdate {
         if !self.buffer.is_empty() {
             self.value.write_fragment(self.buffer.into(), ()).await?;
         }
-        let written = self.value.commit_with_header(self.commit, &header).await?;
+        let written = self.value.commit_with_header(commit, &header).await?;
         Ok(StoredActor::new(self.id, self.header, written.version, self.end))
     }
 }
@@ -110,7 +146,7 @@ impl CheckpointWriter {
 
     pub async fn commit(mut self) -> Result<StoredActor, ActorStoreError> {
         self.write.header.layout.checkpoint_bytes = self.write.end - HEADER_BYTES as u64;
-        self.write.commit(None).await
+        self.write.commit().await
     }
 }
 
@@ -131,7 +167,7 @@ impl ActorStore {
         for record in records {
             write.push(&codec, record).await?;
         }
-        write.commit(Some(&actor.header)).await
+        write.commit().await
     }
 
     /// Starts a checkpoint, whose commit also sets the header.
@@ -151,11 +187,8 @@ impl ActorStore {
         let layout = RecordLayout { salt: rand::random(), ..RecordLayout::default() };
         let header = StoredHeader { layout, upgrade: None, ..header };
         let codec = self.codec(&actor.id, &header).await?;
-        let condition = WriteCondition::Version(actor.revision);
-        Ok(CheckpointWriter {
-            write: ValueUpdate::replacing(self, &actor.id, header, condition),
-            codec,
-        })
+        let base = WriteBase::Replaces(actor.clone());
+        Ok(CheckpointWriter { write: ValueUpdate::replacing(self, &actor.id, header, base), codec })
     }
 
     /// Sets the header of the revision `seen`, or creates the actor if that is `None`.
@@ -166,12 +199,10 @@ impl ActorStore {
         header: StoredHeader,
     ) -> Result<StoredActor, ActorStoreError> {
         let Some(seen) = seen else {
-            return ValueUpdate::replacing(self, id, header, WriteCondition::Missing)
-                .commit(None)
-                .await;
+            return ValueUpdate::replacing(self, id, header, WriteBase::Missing).commit().await;
         };
         let StoredActor { header, revision, .. } =
-            ValueUpdate::appending(self, seen, header).commit(None).await?;
+            ValueUpdate::appending(self, seen, header).commit().await?;
         Ok(StoredActor { header, revision, ..seen.clone() })
     }
 }

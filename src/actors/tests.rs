@@ -60,6 +60,10 @@ impl ClusterContext for FixedView {
         true
     }
 
+    fn is_cut_pending(&self) -> bool {
+        false
+    }
+
     fn retry_policy(&self, _: &FunctionKey) -> RetryPolicy {
         RetryPolicy::default()
     }

@@ -29,6 +29,8 @@ pub trait ClusterContext {
     fn session_is_over(&self, session: SessionId) -> bool;
     /// Whether all nodes understand the messages and the records of protocol version 14.
     fn is_finalized(&self) -> bool;
+    /// Whether a backup has read pending messages, and has yet to cut the actors.
+    fn is_cut_pending(&self) -> bool;
     /// That of the function's current version.
     fn retry_policy(&self, function: &FunctionKey) -> RetryPolicy;
     /// Whether all actors must leave this node.

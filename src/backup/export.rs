@@ -10,9 +10,11 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::mpsc;
 
+use crate::cut::{self, ActorCut};
 use crate::error::BackupError;
 use crate::format::record::{BackupHeader, BackupRecord, BackupSection};
 use crate::format::{BackupEncoder, BackupKey};
+use crate::functions::RegistrySnapshot;
 use crate::sink::RecordSink;
 use crate::{actors, calls, export_files, export_values, functions, marker, shared, users};
 
@@ -66,6 +68,11 @@ async fn write_sections(handles: &NodeHandles, sink: &mut RecordSink) -> Result<
     }
     let mut versions = functions::ExportedVersions::new();
     let mut damaged_calls = Vec::new();
+    // It is opened before the calls are read, so that actors remember those that they handle meanwhile.
+    let mut cut = None;
+    if cut::is_needed(handles, &RegistrySnapshot::read(handles)) {
+        cut = Some(ActorCut::open(handles).await?);
+    }
     for section in BackupSection::BACKUP_ORDER {
         sink.push(BackupRecord::Section(section), &[]).await?;
         sink.flush().await?;
@@ -73,10 +80,19 @@ async fn write_sections(handles: &NodeHandles, sink: &mut RecordSink) -> Result<
         match section {
             BackupSection::Calls => damaged_calls = calls::export(handles, sink).await?,
             BackupSection::Users => users::export(handles, sink).await?,
-            BackupSection::Functions => versions = functions::export(handles, sink).await?,
+            BackupSection::Functions => {
+                let mut registry = RegistrySnapshot::read(handles);
+                if cut.is_none() && cut::is_needed(handles, &registry) {
+                    cut = Some(ActorCut::open(handles).await?);
+                }
+                if let Some(cut) = &cut {
+                    registry = cut.take().await?;
+                }
+                versions = functions::export(handles, registry, sink).await?;
+            }
             BackupSection::Data => {
                 // First, so that the backup has the writes of every turn that it has.
-                actors::export(handles, &std::mem::take(&mut versions), sink).await?;
+                actors::export(handles, &std::mem::take(&mut versions), cut.take(), sink).await?;
                 export_values::export(handles, sink).await?;
                 export_files::export(handles, sink).await?;
                 for call in damaged_calls.drain(..) {

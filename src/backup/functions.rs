@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use faasm_blobs::{BlobError, MAX_BLOB};
+use faasm_blobs::{BlobError, BlobPins, MAX_BLOB};
 use faasm_consensus::secrets::SecretError;
 use faasm_deploy::UploadPins;
 use faasm_handles::NodeHandles;
@@ -33,15 +33,33 @@ const BLOB_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// The versions of each function in a backup, oldest first.
 pub type ExportedVersions = BTreeMap<FunctionKey, Vec<Arc<FunctionEntry>>>;
 
+/// All retained versions at one instant.
+pub struct RegistrySnapshot {
+    functions: Vec<(FunctionKey, Vec<Arc<FunctionEntry>>)>,
+    pins: BlobPins,
+}
+
+impl RegistrySnapshot {
+    pub fn read(handles: &NodeHandles) -> Self {
+        let functions = handles.consensus.all_function_versions();
+        let entries = functions.iter().flat_map(|(_, versions)| versions);
+        let hashes: Vec<BlobHash> =
+            entries.flat_map(|entry| entry.blobs()).map(|blob| blob.hash).collect();
+        Self { pins: handles.blobs.pin(hashes), functions }
+    }
+
+    pub fn has_actor_functions(&self) -> bool {
+        let mut entries = self.functions.iter().flat_map(|(_, versions)| versions);
+        entries.any(|entry| entry.settings.actor.is_some())
+    }
+}
+
 pub async fn export(
     handles: &NodeHandles,
+    registry: RegistrySnapshot,
     sink: &mut RecordSink,
 ) -> Result<ExportedVersions, BackupError> {
-    let functions = handles.consensus.all_function_versions();
-    let entries = functions.iter().flat_map(|(_, versions)| versions);
-    let hashes: Vec<BlobHash> =
-        entries.flat_map(|entry| entry.blobs()).map(|blob| blob.hash).collect();
-    let _pins = handles.blobs.pin(hashes);
+    let RegistrySnapshot { functions, pins: _pins } = registry;
     // The blobs that were exported, each with the reason if it is missing.
     let mut exported: HashMap<(BlobHash, bool), Option<String>> = HashMap::new();
     for (key, versions) in &functions {

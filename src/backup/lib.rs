@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `format/` | The records, their framing and their encryption |
 //! | `export`, `sink` | Writing a backup |
+//! | `cut` | The instant at which it has all actors |
 //! | `restore`, `source`, `marker` | Restoring one, and resuming after an interruption |
 //! | `restore_watch` | Tells the readiness probe that a restore is incomplete |
 //! | `users`, `functions`, `actors`, `calls` | Both directions, for each kind of object |
@@ -16,6 +17,7 @@
 mod actors;
 mod call_format;
 mod calls;
+mod cut;
 mod error;
 mod export;
 mod export_files;

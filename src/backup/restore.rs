@@ -119,6 +119,7 @@ async fn restore_data(
     let (mut pool, mut tree) = (WritePool::new(handles), None::<TreeRestore>);
     while let Some(entry) = source.next_in_section().await? {
         match entry.record {
+            BackupRecord::ActorCut => actors::require_cut_support(handles)?,
             BackupRecord::OpenActor(actor) => {
                 let secrets = (!entry.lacks_key).then_some(entry.payload);
                 warnings

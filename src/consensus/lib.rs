@@ -31,6 +31,7 @@ mod actor;
 mod artifacts;
 mod audit;
 mod core;
+pub mod cut;
 mod domains;
 mod driver;
 pub mod durability_marker;

@@ -14,6 +14,7 @@ use faasm_wire::state::shards::StateKey;
 use faasm_wire::users::UserCommand;
 
 use super::audit::table::AuditTable;
+use super::cut::table::CutTable;
 use super::domains::DomainTable;
 use super::entry;
 use super::history::VersionHistory;
@@ -77,6 +78,7 @@ pub enum MachineChange {
     Members(Arc<MemberTable>),
     Protocol(Arc<ProtocolTable>),
     Placement(Arc<PlacementTable>),
+    Cut(CutTable),
     Users(Arc<UserTable>),
     Secrets(Arc<SecretTable>),
     Audit(Arc<AuditTable>),
@@ -114,6 +116,7 @@ pub struct StateMachine {
     pub(super) placement: Arc<PlacementTable>,
     pub(super) shards: Arc<ShardTable>,
     pub(super) locks: LockTable,
+    pub(super) cut: CutTable,
 }
 
 impl StateMachine {
@@ -223,6 +226,7 @@ impl StateMachine {
                 let mut changes = Vec::new();
                 let response = self.execute(index, id, command, &mut changes);
                 self.release_session_locks(index, &mut changes);
+                self.close_orphaned_cut(&mut changes);
                 let record =
                     self.nodes.entry(id.node).or_insert_with(|| NodeRecord::new(id.incarnation));
                 record.responses.record(id, index, response.clone());
@@ -290,6 +294,7 @@ impl StateMachine {
             ConsensusCommand::Placement(command) => {
                 self.apply_placement(id.node, *command, changes)
             }
+            ConsensusCommand::Cut(command) => self.apply_cut(index, id.node, *command, changes),
             ConsensusCommand::Member(command) => {
                 self.apply_member_command(id.node, command, changes)
             }

@@ -18,6 +18,7 @@ use tokio::sync::watch;
 
 use super::RaftStatus;
 use super::audit::local::LocalAudit;
+use super::cut::table::CutTable;
 use super::domains::DomainTable;
 use super::locks::shared::LocalLockTable;
 use super::machine::{LiveSession, MachineChange, StateMachine};
@@ -44,6 +45,7 @@ pub struct LocalReplica {
     pub placement: ArcSwap<PlacementTable>,
     /// Derived from the placement table.
     pub topology: ArcSwap<Topology>,
+    pub cut: watch::Sender<CutTable>,
     pub status: ArcSwap<RaftStatus>,
     pub protocol: watch::Sender<Arc<ProtocolTable>>,
     pub cluster_version: ClusterVersion,
@@ -74,6 +76,7 @@ impl LocalReplica {
             shards: watch::Sender::new(Arc::default()),
             placement: ArcSwap::default(),
             topology: ArcSwap::default(),
+            cut: watch::Sender::default(),
             status: ArcSwap::default(),
             protocol: watch::Sender::default(),
             cluster_version: ClusterVersion::default(),
@@ -190,6 +193,7 @@ impl LocalReplica {
                 MachineChange::Members(members) => drop(self.members.send_replace(members)),
                 MachineChange::Protocol(table) => drop(self.protocol.send_replace(table)),
                 MachineChange::Placement(table) => self.set_placement(table),
+                MachineChange::Cut(table) => _ = self.cut.send_replace(table),
                 MachineChange::Users(users) => drop(self.users.send_replace(users)),
                 MachineChange::Secrets(secrets) => self.secrets.set_table(secrets),
                 MachineChange::Audit(table) => self.audit.table.store(table),
@@ -255,6 +259,7 @@ impl LocalReplica {
         self.members.send_replace(machine.members().clone());
         self.protocol.send_replace(machine.protocol.clone());
         self.set_placement(machine.placement.clone());
+        self.cut.send_replace(machine.cut);
         self.users.send_replace(machine.users().clone());
         self.secrets.set_table(machine.secrets.clone());
         self.audit.table.store(machine.audit.clone());

@@ -12,6 +12,7 @@ use faasm_wire::{MalformedMessage, decode, encode};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::audit::table::AuditTable;
+use super::cut::table::CutTable;
 use super::entry::{prepend_version, strip_version};
 use super::locks::table::{LockTable, LockTableSnapshot};
 use super::machine::{LiveSession, NodeRecord, StateMachine, registry_bytes};
@@ -116,6 +117,7 @@ impl StateMachine {
             ("secrets", self.secrets.section()),
             ("audit", self.audit.section()),
             ("placement", self.placement.to_section()),
+            ("cut", self.cut.to_section()),
         ];
         sections.into_iter().filter_map(|(name, bytes)| Some((name.to_owned(), bytes?))).collect()
     }
@@ -130,6 +132,7 @@ impl StateMachine {
             "placement" => {
                 PlacementTable::from_section(bytes).map(|it| self.placement = Arc::new(it))
             }
+            "cut" => CutTable::from_section(bytes).map(|table| self.cut = table),
             "token-scopes" => Arc::make_mut(&mut self.users).restore_scopes(bytes),
             // Ignoring a section would make this node's state diverge.
             _ => Err(InvalidMetadata::UnknownSection(name.to_owned())),

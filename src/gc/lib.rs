@@ -47,6 +47,7 @@
 //! | `sweep`, `bucket` | Deletion from the disk and from the bucket |
 
 mod absence;
+mod actor_copies;
 mod actor_versions;
 mod bucket;
 pub mod metrics;
@@ -163,7 +164,8 @@ impl Collector {
         tokio::join!(
             self.mark_membership(),
             self.collect_forever(),
-            self.release_versions_forever()
+            self.release_versions_forever(),
+            self.delete_actor_copies_forever()
         );
     }
 

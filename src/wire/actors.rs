@@ -177,7 +177,12 @@ pub struct HeaderExtension {
     pub dead_letters: u32,
     /// Set from the release that moves the actor until the next claim.
     pub moved: Option<ActorMove>,
+    /// When it was restored from a backup, in milliseconds since 1970.
+    pub restored_ms: Option<u64>,
 }
+
+/// The senders of a restored actor may repeat messages of any age, so it forgets none for this long.
+pub const RESTORE_GRACE_MS: u64 = 24 * 3600 * 1000;
 
 /// Tells senders where to activate an actor.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]

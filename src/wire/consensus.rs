@@ -1,6 +1,7 @@
 //! Consensus messages, and the commands of the replicated state machine.
 
 pub mod audit;
+pub mod cut;
 pub mod locks;
 pub mod members;
 pub mod placement;
@@ -10,6 +11,7 @@ use faasm_cipher::{CipherKey, KeyId};
 use faasm_types::id::{BlobHash, Incarnation, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
 
+use crate::consensus::cut::CutCommand;
 use crate::consensus::locks::{LockCommand, LockResponse};
 use crate::consensus::members::{KeyHash, MemberCommand};
 use crate::consensus::placement::PlacementCommand;
@@ -77,6 +79,8 @@ pub enum ConsensusCommand {
     ReleaseVersion(Box<VersionRelease>),
     /// Requires protocol version 14.
     Placement(Box<PlacementCommand>),
+    /// Requires protocol version 14.
+    Cut(Box<CutCommand>),
 }
 
 /// The native code that an engine compiled from a module.

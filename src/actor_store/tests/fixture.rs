@@ -12,6 +12,7 @@ use faasm_state::global::{Destination, GlobalTier, StateFuture};
 use faasm_types::id::{BlobHash, FunctionKey, Incarnation, NodeId};
 use faasm_wire::actors::{ActorHeader, ActorId, ActorMode};
 use faasm_wire::consensus::SessionId;
+use faasm_wire::consensus::cut::CutPhase;
 use faasm_wire::function::{FunctionEntry, FunctionSettings, VersionMeta};
 use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{
@@ -30,6 +31,8 @@ pub struct FakeCluster {
     pub primary: Arc<MemoryPrimary>,
     pub versions: Mutex<Vec<Arc<FunctionEntry>>>,
     pub lost_session: AtomicBool,
+    /// The cut that is being copied.
+    pub cut: Mutex<Option<u64>>,
     pub before_next_write: Mutex<Option<ClusterChange>>,
     /// What this node's replica has of any value.
     pub replica: Mutex<Option<(ValueVersion, Vec<u8>)>>,
@@ -45,6 +48,7 @@ pub fn start(mode: ActorMode) -> (ActorStore, Arc<FakeCluster>) {
         primary: MemoryPrimary::new(),
         versions: Mutex::default(),
         lost_session: AtomicBool::default(),
+        cut: Mutex::default(),
         before_next_write: Mutex::default(),
         replica: Mutex::default(),
         requests: AtomicU64::default(),
@@ -109,6 +113,19 @@ impl StoreCluster for FakeCluster {
 
     fn session_is_over(&self, _: SessionId) -> bool {
         !self.has_session()
+    }
+
+    fn cut_phase(&self) -> Option<CutPhase> {
+        self.cut.lock().map(|_| CutPhase::Copy)
+    }
+
+    fn copying_cut(&self, _: u64) -> StoreFuture<'_, Option<u64>> {
+        Box::pin(ready(Ok(*self.cut.lock())))
+    }
+
+    fn abort_cut<'a>(&'a self, _: u64, _: &'a ActorId, _: ActorStoreError) -> StoreFuture<'a, ()> {
+        *self.cut.lock() = None;
+        Box::pin(ready(Ok(())))
     }
 
     fn wrap_key<'a>(&'a self, _: &'a ActorId, key: CipherKey) -> StoreFuture<'a, String> {

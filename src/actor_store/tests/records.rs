@@ -193,7 +193,7 @@ async fn pages_have_the_actors_of_one_function_in_order() {
 async fn transfer(actor: &StoredActor, from: &ActorStore, to: &ActorStore) -> ActorHeader {
     let mut export = from.export(actor.clone()).await.unwrap();
     let manifest = serde_json::from_slice(&serde_json::to_vec(&export.manifest).unwrap()).unwrap();
-    let mut import = to.import(actor.id(), &manifest, export.key).await.unwrap();
+    let mut import = to.import(actor.id(), &manifest, export.key, None).await.unwrap();
     while let Some(bytes) = export.records.next().await.unwrap() {
         import.write(&bytes).await.unwrap();
     }

@@ -40,7 +40,7 @@ use faasm_types::id::{CallId, NodeId};
 use faasm_wire::actors::requests::ActorBacklog;
 use faasm_wire::actors::{
     ActorHeader, ActorId, ActorMode, ActorReservation, CallKey, MailboxRequest, MailboxResponse,
-    MessageId, OpenOutcome, SenderId,
+    MessageId, OpenOutcome, RESTORE_GRACE_MS, SenderId,
 };
 
 use self::duplicates::PendingDuplicate;
@@ -304,8 +304,7 @@ impl Activation {
 
     pub fn tick(&mut self, step: &mut Step) {
         let wall_ms = step.view.wall_ms();
-        self.journal.senders.expire(step.view.confirmed_time());
-        self.journal.calls.expire(step.view.confirmed_time());
+        self.forget_senders(step);
         self.journal.calls.age_settled(step.now_ms);
         self.withhold_mail_if_due(step);
         let idle_ms = self.idle_since_ms(step).map(|since| step.now_ms.saturating_sub(since));
@@ -314,6 +313,21 @@ impl Activation {
             && step.view.can_hibernate(self.id)
         {
             self.hibernate(step);
+        }
+    }
+
+    /// A restore sends the durable messages again that were pending when its backup began. The
+    /// actor must still recognize them, in the backup and after the restore.
+    fn forget_senders(&mut self, step: &Step) {
+        let time = step.view.confirmed_time();
+        let restored_ms = self.header.extension.restored_ms;
+        let is_restored =
+            restored_ms.is_some_and(|at_ms| time.now_for(at_ms) < at_ms + RESTORE_GRACE_MS);
+        if is_restored || step.view.is_cut_pending() {
+            self.journal.senders.drop_excess_clients();
+        } else {
+            self.journal.senders.expire(time);
+            self.journal.calls.expire(time);
         }
     }
 

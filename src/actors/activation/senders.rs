@@ -14,6 +14,7 @@ use crate::retained::{ReplyFile, RetainedOutput, RetainedReply, SpilledOutput};
 const DAY_MS: u64 = 24 * 3600 * 1000;
 /// Every idempotency key is a client, so the oldest are forgotten beyond this number.
 const MAX_CLIENTS: usize = 1 << 16;
+const MAX_UNEXPIRED_CLIENTS: usize = 4 * MAX_CLIENTS;
 pub(super) const CLIENT_RETENTION_MS: u64 = DAY_MS;
 /// At this number of nodes and outboxes, a new outbox waits until the oldest can be forgotten.
 const MAX_INTERNAL_SENDERS: usize = 1 << 20;
@@ -214,6 +215,16 @@ impl SenderTable {
         while let Some((_, sender)) =
             pop(&mut self.clients_by_age, (0, CLIENT_RETENTION_MS), MAX_CLIENTS)
                 .or_else(|| pop(&mut self.internal_by_age, internal_ms, max_internal))
+        {
+            self.senders.remove(&sender);
+            self.drop_replies(sender, u64::MAX);
+        }
+    }
+
+    /// Bounds the table while nothing may expire.
+    pub fn drop_excess_clients(&mut self) {
+        while self.clients_by_age.len() > MAX_UNEXPIRED_CLIENTS
+            && let Some((_, sender)) = self.clients_by_age.pop_first()
         {
             self.senders.remove(&sender);
             self.drop_replies(sender, u64::MAX);

@@ -24,6 +24,7 @@ pub(super) struct ShellView<'a> {
     wall_ms: OnceCell<u64>,
     confirmed_time: OnceCell<ExpiryTime>,
     session: OnceCell<Option<SessionId>>,
+    is_cut_pending: OnceCell<bool>,
 }
 
 impl<'a> ShellView<'a> {
@@ -33,6 +34,7 @@ impl<'a> ShellView<'a> {
             wall_ms: OnceCell::new(),
             confirmed_time: OnceCell::new(),
             session: OnceCell::new(),
+            is_cut_pending: OnceCell::new(),
         }
     }
 }
@@ -68,6 +70,10 @@ impl ClusterContext for ShellView<'_> {
 
     fn is_finalized(&self) -> bool {
         self.shell.is_finalized()
+    }
+
+    fn is_cut_pending(&self) -> bool {
+        *self.is_cut_pending.get_or_init(|| self.shell.store.is_cut_pending())
     }
 
     fn retry_policy(&self, function: &FunctionKey) -> RetryPolicy {

@@ -6,7 +6,7 @@ use super::clients::{Action, Source};
 use super::world::{LEASE_MS, NODES, World};
 use crate::{ActivationEvent, ActorEvent, MoveRequest, RetryPolicy};
 
-const ROUNDS: usize = 120;
+const ROUNDS: u64 = 120;
 const ACTORS: [&str; 8] = ["d1", "d1", "d2", "v1", "v2", "dx", "dsx", "vx"];
 const CHAINS: [&[&str]; 4] = [&["d1"], &["d2"], &["v1"], &["v2", "d2"]];
 
@@ -14,7 +14,19 @@ pub fn inject_faults(world: &mut World) {
     world.fault_percent = world.pick(&[0, 1, 3, 8]);
     world.workload.outage_percent = world.pick(&[0, 10, 50]);
     world.retry_policy = RetryPolicy { retries: world.pick(&[0, 1, 3]), ..RetryPolicy::default() };
-    for _ in 0..ROUNDS {
+    let backup_round = world.between(ROUNDS / 4..ROUNDS);
+    for round in 0..ROUNDS {
+        if round == backup_round {
+            // Messages between actors are in flight during the cut.
+            for (from, to) in [("d1", "d2"), ("d2", "d1")] {
+                for delay in (0..200).step_by(20) {
+                    world.after(delay, move |world| {
+                        _ = world.send(Source::Client(2), from, Action::Post(to))
+                    });
+                }
+            }
+            world.after(50, |world| world.start_backup(&ACTORS));
+        }
         let node = world.pick(&NODES);
         match world.between(0..10) {
             _ if world.nodes[&node].paused_until > world.now => {}

@@ -14,6 +14,7 @@
 //! `FAASM_SEED=7 ./scripts/test actors::sim` replays one seed.
 //! `FAASM_SIM_SEEDS=5000` sets the number of seeds.
 
+mod backup;
 mod chaos;
 mod clients;
 mod guests;
@@ -34,7 +35,7 @@ const PLANTED_BUG_SEEDS: u64 = 200;
 /// The bytes for a few senders and replies, so that actors spill, hold back clients and hibernate.
 const SCARCE_MEMORY: u64 = 6 << 10;
 
-/// Runs one seed: faults, and then healing. Returns the number of events.
+/// Runs one seed: faults, healing, and the restore of a backup from among the faults. Returns the number of events.
 fn run(seed: u64, bug: Option<PlantedBug>) -> Result<u64, Violation> {
     catch_violation(|| {
         let mut world = World::new(seed, bug);
@@ -43,6 +44,8 @@ fn run(seed: u64, bug: Option<PlantedBug>) -> Result<u64, Violation> {
         }
         chaos::inject_faults(&mut world);
         world.memory_capacity = u64::MAX;
+        world.settle();
+        world.restore();
         world.settle();
         Ok(world.scheduled)
     })
@@ -110,6 +113,11 @@ fn a_volatile_actor_that_rewinds_is_found() {
 #[test]
 fn a_turn_that_repeats_its_calls_is_found() {
     assert_detected(PlantedBug::OmitsCallKeys, &["twice"]);
+}
+
+#[test]
+fn a_backup_that_does_not_wait_for_all_nodes_to_hold_their_writes_is_found() {
+    assert_detected(PlantedBug::CutsWithoutHold, &["one-way messages"]);
 }
 
 #[test]

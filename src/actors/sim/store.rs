@@ -6,7 +6,9 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::CallId;
 use faasm_wire::actors::failures::MailOrigin;
 use faasm_wire::actors::{ActorHeader, ActorId, ActorMode};
+use faasm_wire::consensus::cut::CutPhase;
 
+use super::backup::POLL_MS;
 use super::clients::{Action, Source, mode_of};
 use super::guests::{decode_memory, encode_memory};
 use super::spill::records_of;
@@ -16,7 +18,7 @@ use crate::{ActivationEvent, ActorWrite, StoredBacklog, StoredChange, WriteFailu
 /// The number of journal records from which the store asks for a compaction.
 const MAX_LOG: usize = 12;
 
-#[derive(Default)]
+#[derive(Default, Clone)]
 pub struct StoredActor {
     pub header: ActorHeader,
     pub revision: u128,
@@ -47,6 +49,8 @@ struct WriteRequest {
     write: ActorWrite,
     /// The instance's memory, for a checkpoint.
     image: Bytes,
+    /// Whether it began after the cut of a backup.
+    is_stamped: bool,
 }
 
 impl World {
@@ -68,6 +72,11 @@ impl World {
 
     pub fn write(&mut self, id: CallId, write: ActorWrite) {
         let shell = &self.shells[&id];
+        let phase = self.backup.known_phase(shell.node);
+        if phase == Some(CutPhase::Hold) {
+            return self.on_shell(id, POLL_MS, move |world| world.write(id, write));
+        }
+        let is_stamped = phase == Some(CutPhase::Copy);
         let (node, actor, expected) = (shell.node, shell.actor.clone(), shell.revision);
         let is_upgrade = matches!(write.change, StoredChange::Upgrade { .. });
         let captures = is_upgrade || matches!(write.change, StoredChange::Checkpoint { .. });
@@ -111,7 +120,8 @@ impl World {
         if let (Some(owner), StoredChange::Claim) = (write.header.owner, &write.change) {
             self.shell(id).claimed_by = Some(owner);
         }
-        let request = WriteRequest { actor, expected, revision: self.random_id(), write, image };
+        let request =
+            WriteRequest { actor, expected, revision: self.random_id(), write, image, is_stamped };
         if self.is_isolated(node) || self.is_faulty() {
             self.respond(id, ActivationEvent::Written(Err(WriteFailure::Indeterminate)));
             if let Some(delay) = self.pick(&[None, Some(0), Some(self.between(0..3_000))]) {
@@ -138,7 +148,7 @@ impl World {
 
     /// Returns `None` if the condition does not hold.
     fn apply(&mut self, request: WriteRequest) -> Option<WriteReceipt> {
-        let WriteRequest { actor, expected, revision, write, image } = request;
+        let WriteRequest { actor, expected, revision, write, image, is_stamped } = request;
         if let Some(at_ms) = write.schedule_wake_ms
             && self.bug != Some(PlantedBug::SchedulesNoWake)
         {
@@ -149,6 +159,9 @@ impl World {
             && matches!(write.change, StoredChange::Append { .. });
         if self.store.get(&actor).map(|it| it.revision) != expected && !is_unfenced {
             return None;
+        }
+        if is_stamped {
+            self.preserve(&actor);
         }
         if matches!(write.change, StoredChange::Upgrade { .. }) {
             self.workload.failing_wake_hooks.remove(&actor);

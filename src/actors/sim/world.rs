@@ -14,6 +14,7 @@ use faasm_wire::consensus::SessionId;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use super::backup::SimBackup;
 use super::clients::Workload;
 use super::guests::Shell;
 use super::store::StoredActor;
@@ -38,6 +39,7 @@ pub enum PlantedBug {
     KeepsStaleCheckpoint,
     SchedulesNoWake,
     OmitsCallKeys,
+    CutsWithoutHold,
 }
 
 #[derive(Default)]
@@ -69,6 +71,7 @@ pub struct World {
     links: BTreeMap<(NodeId, NodeId), u64>,
     pub shells: BTreeMap<CallId, Shell>,
     pub store: BTreeMap<ActorId, StoredActor>,
+    pub backup: SimBackup,
     pub workload: Workload,
     /// The latest memory of each creation and generation of a volatile actor.
     pub volatile_memory: BTreeMap<(u128, u64), Vec<u64>>,
@@ -99,6 +102,7 @@ impl World {
             links: BTreeMap::new(),
             shells: BTreeMap::new(),
             store: BTreeMap::new(),
+            backup: SimBackup::default(),
             workload: Workload::default(),
             volatile_memory: BTreeMap::new(),
             volatile_runs: BTreeSet::new(),
@@ -147,6 +151,10 @@ impl World {
     /// The cluster waits a tenth longer than the node itself.
     fn is_over(&self, session: SessionId) -> bool {
         self.leases[&session] + LEASE_MS / 10 <= self.now
+    }
+
+    pub fn has_session(&self, node: NodeId) -> bool {
+        self.nodes[&node].session.is_some_and(|session| !self.is_over(session))
     }
 
     pub fn live_owner(&self, actor: &ActorId) -> Option<NodeId> {
@@ -201,6 +209,9 @@ impl World {
             let incarnation = Incarnation(self.nodes[&id].incarnation);
             let new = SessionId { node: id, incarnation, opened: self.now };
             let session = self.nodes[&id].session.filter(|it| !self.is_over(*it)).unwrap_or(new);
+            if session == new {
+                self.backup.catch_up(id);
+            }
             self.leases.insert(session, self.now + LEASE_MS);
             self.node(id).session = Some(session);
         }
@@ -300,6 +311,10 @@ impl ClusterContext for SimView<'_> {
 
     fn is_finalized(&self) -> bool {
         true
+    }
+
+    fn is_cut_pending(&self) -> bool {
+        false
     }
 
     fn retry_policy(&self, _: &FunctionKey) -> RetryPolicy {

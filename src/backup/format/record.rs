@@ -80,11 +80,15 @@ pub enum BackupRecord {
         version: Box<StoredVersion>,
     },
 
+    /// Precedes the actors if all are of one instant. Release 0.4 cannot read their records.
+    ActorCut,
     /// Begins an actor. The payload is the key of its records, or empty if they are not encrypted.
     OpenActor(Box<BackupActor>),
     /// The payload is the next part of the open actor's records, as they are stored.
     ActorData,
     CloseActor,
+    /// Ends what remains of an actor that has deleted itself, so that it recognizes duplicates.
+    CloseDeletedActor,
 
     /// A whole value, which consists of the payload and zeros up to its size.
     Value {

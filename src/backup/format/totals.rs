@@ -22,6 +22,9 @@ pub struct BackupTotals {
     pub calls: u64,
     /// The durable calls that were running.
     pub running_calls: u64,
+    /// Whether the actors are of one instant.
+    #[serde(skip)]
+    pub has_actor_cut: bool,
 }
 
 impl BackupTotals {
@@ -34,6 +37,7 @@ impl BackupTotals {
                 self.versions += 1;
                 self.functions += u64::from(*current);
             }
+            R::ActorCut => self.has_actor_cut = true,
             R::CloseActor => self.actors += 1,
             R::Value { .. } | R::CloseValue { .. } => self.values += 1,
             R::File { .. } | R::CloseFile { .. } | R::Symlink { .. } | R::HardLink { .. } => {

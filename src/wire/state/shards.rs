@@ -16,6 +16,8 @@ pub const MAX_KEY: usize = 512;
 pub const FILE_KEY_PREFIX: char = '\0';
 /// The prefix of the keys that store actors, which are hidden like those of file trees.
 pub const ACTOR_KEY_PREFIX: &str = "\0actors/";
+/// The prefix of the keys that keep replaced actors for a backup. The id of its cut follows.
+pub const ACTOR_COPY_PREFIX: &str = "\0cut/";
 /// The prefix of the keys that store the headers of jobs with checkpoints.
 pub const JOB_HEADER_PREFIX: &str = "\0jobs/";
 /// The bit of a piece's random number that is set if compaction wrote the piece.
@@ -75,10 +77,10 @@ impl StateKey {
 
     /// Whether the value is one that compaction of a file tree writes: a new log, the pointer to
     /// it, or a pack. These replace bytes that the user already has, so the quota never stops them.
-    /// The same goes for the records of pins, so that a user at the quota can be backed up, and
-    /// for the header of a job, which records why its checkpoints fail.
+    /// The same goes for the records of pins and the copies of actors, so that a user at the quota
+    /// can be backed up, and for the header of a job, which records why its checkpoints fail.
     pub fn is_compaction_output(&self) -> bool {
-        if self.key.starts_with(JOB_HEADER_PREFIX) {
+        if self.key.starts_with(JOB_HEADER_PREFIX) || self.key.starts_with(ACTOR_COPY_PREFIX) {
             return true;
         }
         // Users choose how the key of an actor ends.

@@ -102,6 +102,12 @@ pub fn run(globals: &GlobalArgs, args: &BackupArgs) -> CliResult<()> {
         }
     };
     backup.warn_of_missing();
+    if backup.contents.actors > 1 && !backup.contents.has_actor_cut {
+        out::note(format_args!(
+            "faasm: warning: the actors are of different instants, so a restore may lose or repeat \
+             messages between them; run `faasm upgrade finalize` to get consistent backups"
+        ));
+    }
     if backup.missing.is_empty()
         && sibling.is_none()
         && let Err(error) = client.report_backup_stored()
