@@ -72,6 +72,13 @@ impl ChildTable {
         children.find(|(_, completion)| completion.outcome().is_none()).map(|(call, _)| *call)
     }
 
+    /// The children of an actor whose outcomes it has not seen.
+    pub fn unawaited(&self) -> Vec<CallId> {
+        let children =
+            self.children.iter().filter(|(handle, _)| !self.awaited.contains_key(handle));
+        children.map(|(_, (call, _))| *call).collect()
+    }
+
     pub fn remove(&mut self, handle: u32) -> Option<ChildCall> {
         self.fetch_errors.remove(&handle);
         self.awaited.remove(&handle);

@@ -21,7 +21,7 @@ use faasm_util::plural::counted;
 use faasm_wire::calls::scheduling::SchedulingOptions;
 use faasm_wire::calls::{CallEntry, PayloadKind};
 use faasm_wire::objects::{ObjectOwner, ObjectRef};
-use faasm_wire::protocol::PROTOCOL_0_4;
+use faasm_wire::protocol::{PROTOCOL_0_4, PROTOCOL_0_5};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
@@ -266,6 +266,10 @@ impl CallHost for GuestHost {
         self.children.lock().running()
     }
 
+    fn unawaited_children(&self) -> Vec<CallId> {
+        self.children.lock().unawaited()
+    }
+
     fn next_child_handle(&self) -> u32 {
         self.children.lock().next_handle
     }
@@ -317,9 +321,12 @@ impl CallHost for GuestHost {
     fn objects(&self) -> Option<ObjectClient> {
         let spec = &self.live.spec;
         let objects = self.calls.node.objects.as_ref()?;
+        // An actor on an older node would not keep the objects of its branches.
+        let is_finalized = self.calls.node.consensus.cluster_version().allows(PROTOCOL_0_5);
+        let tree = spec.branch_tree().filter(|_| is_finalized).unwrap_or(spec.tree.root);
         // A snapshot would outlive the objects that it refers to.
         (spec.start != CallEntry::Initialize)
-            .then(|| objects.client(&spec.key.user, ObjectOwner::Tree(spec.tree.root)))
+            .then(|| objects.client(&spec.key.user, ObjectOwner::Tree(tree)))
     }
 
     fn object_holders(&self, object: &ObjectRef) -> Vec<NodeId> {

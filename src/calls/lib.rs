@@ -72,6 +72,7 @@ use faasm_types::id::{Attempt, CallId, NodeId};
 use faasm_util::clock;
 use faasm_wire::calls::{CallDone, CallMessage};
 use faasm_wire::function::FunctionLimits;
+use faasm_wire::objects::ActorBranch;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -200,9 +201,11 @@ impl Calls {
         self.read(|tree| tree.live(call).cloned())
     }
 
-    /// Returns those of `roots` whose trees have a call that this node hosts or awaits.
+    /// Returns those of `roots` whose trees have a call that this node hosts or awaits. The
+    /// branch of an actor also counts while that may still use its objects.
     pub fn active_trees(&self, mut roots: Vec<CallId>) -> Vec<CallId> {
         let mut unseen: BTreeSet<_> = roots.iter().copied().collect();
+        let mut activations = Vec::new();
         self.read(|tree| {
             unseen.retain(|root| tree.originated(*root).is_none() && tree.live(*root).is_none());
             for spec in tree.specs() {
@@ -210,8 +213,20 @@ impl Calls {
                     break;
                 }
                 unseen.remove(&spec.tree.root);
+                if let Some(branch) = spec.branch_tree() {
+                    unseen.remove(&branch);
+                }
+                if let Some(activation) = spec.role.activation()
+                    && unseen.range(ActorBranch::trees(spec.call)).next().is_some()
+                {
+                    activations.push((spec.call, activation.clone()));
+                }
             }
         });
+        for (id, activation) in activations {
+            let is_kept = |tree: &CallId| activation.keeps_objects_of(ActorBranch::of(*tree));
+            unseen.extract_if(ActorBranch::trees(id), is_kept).for_each(drop);
+        }
         roots.retain(|root| !unseen.contains(root));
         roots
     }

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use faasm_instance::{TaskOutcome, TerminationReason};
 use faasm_types::errno::{CallError, Errno};
-use faasm_types::id::{FunctionKey, NodeId};
+use faasm_types::id::{CallId, FunctionKey, NodeId};
 use faasm_util::clock::now_us;
 use faasm_wire::actors::{ActorReservation, ClientSequence, MessageKind};
 use faasm_wire::function::FunctionEntry;
+use faasm_wire::objects::ActorBranch;
 
 use super::Calls;
 use super::live::LiveCall;
@@ -51,6 +52,13 @@ impl CallSpec {
     /// Whether it is an activation, or descends from one.
     pub(super) fn is_in_actor(&self) -> bool {
         self.role.activation().is_some() || self.ancestors.first() == Some(&self.tree.root)
+    }
+
+    /// The tree of its [`ActorBranch`], if it descends from an activation.
+    pub(super) fn branch_tree(&self) -> Option<CallId> {
+        let (activation, between) = self.ancestors.split_first()?;
+        let child = between.first().copied().unwrap_or(self.call);
+        (*activation == self.tree.root).then(|| ActorBranch::of(child).tree(*activation))
     }
 
     /// Whether this is a message whose sender was told that it was accepted. A wake-up is not: its

@@ -15,6 +15,7 @@ use faasm_wire::calls::endpoint::EndpointRequest;
 use faasm_wire::jobs::checkpoints::CheckpointHistory;
 use faasm_wire::jobs::{JobRecord, RankExitReport, SentTraffic};
 use faasm_wire::mpi::RankAssignment;
+use faasm_wire::objects::ActorBranch;
 use futures_util::future::BoxFuture;
 
 use super::accounts::CallPermit;
@@ -140,6 +141,11 @@ pub trait ActivationCall: Send + Sync {
     fn turn(&self) -> TurnContext;
     /// The waker for the completion of its children.
     fn waker(&self) -> Waker;
+    /// Whether it may still use the objects of a branch that has completed. The nodes that have
+    /// them ask about twice a second.
+    fn keeps_objects_of(&self, branch: ActorBranch) -> bool;
+    /// Whether that is true of any branch.
+    fn keeps_objects(&self) -> bool;
     /// Adds a one-way message to the running turn of a durable actor.
     fn post(&self, to: ActorId, input: Bytes) -> Result<(), CallError>;
 }

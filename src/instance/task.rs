@@ -157,6 +157,10 @@ pub trait CallHost: Send + Sync {
     fn running_child(&self) -> Option<CallId> {
         None
     }
+    /// The children of an actor whose outcomes it has not seen.
+    fn unawaited_children(&self) -> Vec<CallId> {
+        Vec::new()
+    }
     /// The handle that the next child will get.
     fn next_child_handle(&self) -> u32 {
         0

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use faasm_types::id::Name;
+use faasm_types::id::{CallId, Name};
 use faasm_wire::objects::{
-    ObjectHolder, ObjectKey, ObjectOwner, ObjectRef, ObjectRequest, ObjectSession, ObjectUser,
+    ActorBranch, ObjectHolder, ObjectKey, ObjectOwner, ObjectRef, ObjectRequest, ObjectSession,
+    ObjectUser,
 };
 use faasm_wire::protocol::PROTOCOL_0_4;
 
@@ -81,13 +82,26 @@ impl ObjectClient {
 }
 
 impl UserObjects {
+    /// Whether this node has any object of an activation or of its branches.
+    pub fn has_objects_of_actor(&self, activation: CallId) -> bool {
+        let trees = ActorBranch::trees(activation);
+        self.objects.node.table.lock().has_tree_in(&trees)
+    }
+
     /// Begins an object of `len` bytes, which count towards the quota from now on.
     pub async fn create(&self, owner: ObjectOwner, len: u64) -> Result<ObjectWriter, ObjectError> {
         let Self { objects, user } = self;
         objects.check_version().await?;
         let replica = objects.node.storage.allocate(user, len, false).await?;
         let ObjectHolder { node: origin, incarnation } = objects.node.me;
-        let object = ObjectRef { id: rand::random(), len, origin, incarnation };
+        let id = match owner {
+            // See `ActorBranch`.
+            ObjectOwner::Tree(root) => {
+                (u128::from(rand::random::<u64>()) << u64::BITS) | u128::from(root.0 as u64)
+            }
+            ObjectOwner::Session(_) => rand::random(),
+        };
+        let object = ObjectRef { id, len, origin, incarnation };
         let key = ObjectKey { user: user.clone(), object };
         Ok(ObjectWriter { objects: objects.clone(), key, owner, replica })
     }

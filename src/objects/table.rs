@@ -3,6 +3,7 @@
 //! `T` stands for an object's bytes. Removals return them, to be freed after the table is unlocked.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use faasm_types::id::CallId;
@@ -157,6 +158,12 @@ impl<T> ObjectTable<T> {
 
     pub fn has_owner(&self, user: &ObjectUser, owner: ObjectOwner) -> bool {
         self.owners.contains_key(&(user.clone(), owner))
+    }
+
+    pub fn has_tree_in(&self, roots: &RangeInclusive<CallId>) -> bool {
+        self.owners
+            .keys()
+            .any(|(_, owner)| matches!(owner, ObjectOwner::Tree(root) if roots.contains(root)))
     }
 
     /// Removes all objects of an owner.

@@ -1,6 +1,7 @@
 //! References to objects, and the messages about them. All belong to protocol version 13.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 use faasm_types::errno::CallError;
@@ -169,6 +170,35 @@ pub struct MissingReplicas {
     pub pending: Vec<(NodeId, u64)>,
     /// The number of further objects, for which no other node had capacity.
     pub rejected: u64,
+}
+
+/// A child of an actor, with its descendants. It owns their objects, so that these can end before
+/// the actor does.
+///
+/// Its [`ObjectOwner::Tree`] is the activation's id with other low bits. The id of an object begins
+/// with the low half of its tree, which is how references to a branch's objects are recognized.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct ActorBranch(pub u32);
+
+impl ActorBranch {
+    /// The branch that begins with this child, or that is this tree.
+    pub fn of(call: CallId) -> Self {
+        Self(call.0 as u32)
+    }
+
+    pub fn tree(self, activation: CallId) -> CallId {
+        CallId((activation.0 & !u128::from(u32::MAX)) | u128::from(self.0))
+    }
+
+    /// The trees of all possible branches of an activation.
+    pub fn trees(activation: CallId) -> RangeInclusive<CallId> {
+        Self(0).tree(activation)..=Self(u32::MAX).tree(activation)
+    }
+
+    /// In [`ObjectRef::to_bytes`], these bytes follow those of the branch.
+    pub fn marker(activation: CallId) -> [u8; 4] {
+        ((activation.0 >> u32::BITS) as u32).to_le_bytes()
+    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! What an instance and its call ask of their activation. The traits document each method.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::task::Waker;
 use std::time::{Duration, Instant};
@@ -15,6 +16,7 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_util::clock;
 use faasm_wire::actors::ActorId;
 use faasm_wire::calls::CallTimes;
+use faasm_wire::objects::ActorBranch;
 use futures_util::future::BoxFuture;
 
 use super::instance::ActorInstance;
@@ -42,6 +44,9 @@ impl ActivationHost for ActorInstance {
     fn next_command(&self) -> Option<ActorCommand> {
         loop {
             let mut state = self.state.lock();
+            if state.command.is_none() && state.branches.begin_search(clock::now) {
+                return Some(ActorCommand::FindReferences);
+            }
             if state.command.is_some() || !std::mem::take(&mut state.is_turn_due) {
                 return state.command.take();
             }
@@ -104,6 +109,12 @@ impl ActivationHost for ActorInstance {
 
     fn on_captured(&self, records: Result<Vec<Bytes>, CallError>) {
         self.respond(records);
+    }
+
+    fn on_references(&self, found: Option<BTreeSet<ActorBranch>>) {
+        let mut state = self.state.lock();
+        let turn = state.context.number;
+        state.branches.on_searched(found, turn, clock::now());
     }
 
     fn pending_commits(&self) -> Option<BoxFuture<'static, ()>> {
@@ -169,6 +180,22 @@ impl ActivationCall for ActorInstance {
 
     fn waker(&self) -> Waker {
         self.waker.get().expect("only a started instance has children").clone()
+    }
+
+    fn keeps_objects_of(&self, branch: ActorBranch) -> bool {
+        let mut state = self.state.lock();
+        let turn = state.context.number;
+        let is_kept = state.branches.keeps(branch, turn, clock::now());
+        let must_search = state.branches.is_search_due;
+        drop(state);
+        if must_search {
+            self.wake();
+        }
+        is_kept
+    }
+
+    fn keeps_objects(&self) -> bool {
+        self.state.lock().branches.keeps_any(clock::now())
     }
 
     fn post(&self, to: ActorId, input: Bytes) -> Result<(), CallError> {

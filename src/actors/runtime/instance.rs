@@ -17,6 +17,7 @@ use faasm_wire::actors::{ActorId, MessageContext, MessageId};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
+use super::branches::BranchObjects;
 use super::shell::ActorShell;
 use crate::{ActivationEvent, ActorEvent, ActorPost, Mail};
 
@@ -63,6 +64,7 @@ pub(super) struct InstanceExchange {
     pub turn: Option<RunningTurn>,
     /// The messages that the turn has yet to reply to, in the order in which it received them.
     pub open: BTreeMap<u64, OpenMessage>,
+    pub branches: BranchObjects,
     received: u64,
     /// The turn for which the instance is being aborted.
     expired_turn: Option<u64>,

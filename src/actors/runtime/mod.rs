@@ -15,6 +15,7 @@
 //! | `admission`, `shortages` | waiting for the capacity to start, and naming the cause |
 //! | `memory` | the `actors` budget, and spilled replies |
 //! | `launch`, `instance`, `host` | starting an instance, and feeding it |
+//! | `branches` | the objects of an instance's children |
 //! | `unawaited` | the logs of alarms and one-way messages |
 //! | `maintenance`, `rebalancing`, [`metrics`] | periodic work |
 //! | `shutdown` | waiting for the actors of other nodes that stop |
@@ -27,6 +28,7 @@
 
 mod admission;
 mod backlog;
+mod branches;
 mod directory;
 mod frames;
 mod host;

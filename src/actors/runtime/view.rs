@@ -92,11 +92,16 @@ impl ClusterContext for ShellView<'_> {
 
     fn can_hibernate(&self, activation: CallId) -> bool {
         self.shell.calls.live(activation).is_some_and(|live| {
-            let (user, owner) = (&live.spec.key.user, ObjectOwner::Tree(activation));
             let objects = self.shell.calls.node.objects.as_ref();
             live.control.can_hibernate()
                 && live.children().is_none_or(|it| it.unfinished == 0)
-                && !objects.is_some_and(|it| it.client(user, owner).owns_objects())
+                && !live.spec.role.activation().is_some_and(|it| it.keeps_objects())
+                && !objects.is_some_and(|it| {
+                    let user = &live.spec.key.user;
+                    // The first check is a shortcut for the actors that stay for long.
+                    it.client(user, ObjectOwner::Tree(activation)).owns_objects()
+                        || it.of_user(user).has_objects_of_actor(activation)
+                })
         })
     }
 

@@ -1,5 +1,6 @@
 //! The interface between an actor's instance and the node that feeds it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
@@ -7,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use faasm_types::errno::CallError;
 use faasm_wire::calls::scheduling::SchedulingOptions;
+use faasm_wire::objects::ActorBranch;
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 
@@ -34,6 +36,8 @@ pub trait ActivationHost: Send + Sync {
     /// Answers [`ActorCommand::Checkpoint`] and [`ActorCommand::Save`]. The instance then takes
     /// further commands, also after an error.
     fn on_captured(&self, records: Result<Vec<Bytes>, CallError>);
+    /// Answers [`ActorCommand::FindReferences`]; `None` if the actor may use any branch.
+    fn on_references(&self, found: Option<BTreeSet<ActorBranch>>);
     /// If earlier turns are not committed yet, returns a future that completes when they are. A
     /// durable turn awaits it before each external effect.
     fn pending_commits(&self) -> Option<BoxFuture<'static, ()>>;
@@ -69,6 +73,8 @@ pub enum ActorCommand {
     StreamCheckpoint(mpsc::Sender<Bytes>),
     /// Runs the save hook. The records are a checkpoint for any version of the function.
     Save,
+    /// Finds the completed children whose objects the actor can still use.
+    FindReferences,
     /// Completes the call with exit code 0.
     Stop,
 }

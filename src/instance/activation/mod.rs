@@ -12,6 +12,7 @@
 //! | `messages`, `signal` | the open messages, and waiting for more |
 //! | `metadata` | capturing and restoring everything except the contents of the memory |
 //! | `tracker`, `remap` | finding and restoring the changes to the memory |
+//! | `references` | which of its children's objects it can still use |
 //! | `commit_charge` | the memory of the records that wait for a commit |
 //! | `format`, `saved` | the encoding of the records, and the save hook's output in them |
 
@@ -20,6 +21,7 @@ mod format;
 mod interface;
 mod messages;
 mod metadata;
+mod references;
 mod remap;
 mod saved;
 mod signal;

@@ -3,12 +3,14 @@
 //! It holds the call's resources except while it waits or the guest runs. A `wasmtime::Error` ends
 //! the activation, whereas an inner [`CallError`] fails only one command.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use faasm_rewrite::exports;
 use faasm_types::errno::{CallError, Errno};
+use faasm_wire::objects::ActorBranch;
 use tokio::sync::mpsc;
 use wasmtime::{Func, Instance, Result, TypedFunc, WasmParams, WasmResults};
 
@@ -17,10 +19,12 @@ use super::format::{DecodedState, StateEncoder};
 use super::interface::{ActorCommand, SharedActivationHost, TurnMessage};
 use super::messages::ActivationState;
 use super::metadata::{MetadataAccess, capture_portable, restore_portable};
+use super::references::{OVERLAP_BYTES, ReferenceScanner};
 use super::tracker::MemoryTracker;
 use crate::host::waits::block_state;
 use crate::inspection::thread::IDLE_ACTOR;
 use crate::memory::image::IMAGE_PAGE;
+use crate::memory::image::exclusive_memory;
 use crate::module::ReadyModule;
 use crate::snapshots::obstacles;
 use crate::termination::{GuestStop, ThreadExit, abort_call, result_from_exit_code};
@@ -32,6 +36,8 @@ const MAX_QUOTED_LOG: usize = 500;
 /// Storing and restoring memory take up to this long without counting as the function's run time.
 /// Otherwise a large actor with a low limit could neither hibernate nor wake.
 const IMAGE_TIMEOUT: Duration = Duration::from_secs(300);
+/// The part of the memory that is searched for references without a pause.
+const SCANNED_BYTES: usize = 1 << 20;
 const FLUSH_WARNING: &str = "faasm: failed to write the buffered output of a stream, which is lost; \
     an actor must open its files again in its wake hook\n";
 
@@ -157,6 +163,9 @@ impl TurnLoop<'_> {
                     self.can_append_delta = false;
                     host.on_captured(Box::pin(self.save()).await?);
                 }
+                ActorCommand::FindReferences => {
+                    host.on_references(Box::pin(self.find_references()).await?);
+                }
                 ActorCommand::Stop => return Ok(()),
             }
         }
@@ -242,6 +251,27 @@ impl TurnLoop<'_> {
         self.tracker.remap_if_due(&mut self.wasm.store).await?;
         self.state().control.restart_run_limit(Duration::ZERO);
         Ok(records)
+    }
+
+    async fn find_references(&mut self) -> Result<Option<BTreeSet<ActorBranch>>> {
+        // A running child or thread may hold any reference.
+        if self.state().host.running_child().is_some() || !self.image_obstacles().is_empty() {
+            return Ok(None);
+        }
+        let mut scanner = ReferenceScanner::new(ActorBranch::marker(self.state().call.call));
+        let store = &mut self.wasm.store;
+        let metadata = self.access.capture(store)?;
+        for range in self.access.live_ranges(store, &metadata) {
+            for start in range.clone().step_by(SCANNED_BYTES) {
+                let end = range.end.min(start + SCANNED_BYTES + OVERLAP_BYTES);
+                scanner.scan(&exclusive_memory(store)?[start..end]);
+                store.data_mut().end_slice_if_over().await;
+            }
+        }
+        let state = self.state();
+        scanner.scan(&state.actor().alarm_input);
+        scanner.found.extend(state.host.unawaited_children().into_iter().map(ActorBranch::of));
+        Ok(Some(scanner.found))
     }
 
     fn report_resources(&mut self) {

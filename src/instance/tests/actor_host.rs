@@ -1,6 +1,6 @@
 //! A fake of the node that feeds an activation and stores its records.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock, mpsc};
 use std::task::Waker;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use faasm_types::errno::CallError;
 use faasm_wire::function::FunctionEntry;
+use faasm_wire::objects::ActorBranch;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -72,6 +73,8 @@ impl ActivationHost for FakeMailbox {
         assert!(records.iter().flatten().all(|record| record.len() <= 1 << 20));
         drop(self.completed.send(records));
     }
+
+    fn on_references(&self, _found: Option<BTreeSet<ActorBranch>>) {}
 
     fn pending_commits(&self) -> Option<BoxFuture<'static, ()>> {
         Some(self.commit.lock().take()?.map(drop).boxed())
