@@ -2,9 +2,12 @@
 
 mod budgets;
 mod delivery;
+mod failures;
 mod hibernation;
+mod maintenance;
 mod operations;
 mod placement;
+mod resources;
 mod runtime;
 mod turns;
 mod upgrades;

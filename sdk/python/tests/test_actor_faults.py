@@ -41,3 +41,35 @@ class ThreeNodes(unittest.TestCase):
             print(sender.apply.remote(lambda self: self.late).result().result())
             """)
         self.assertEqual(done.stdout.splitlines(), [json.dumps(list(range(1, 301))), "1 ActorDiedError", "repeated"])
+
+    def test_a_method_that_runs_again_does_not_repeat_its_call_to_another_actor(self):
+        with Cluster(nodes=3) as cluster:
+            done = cluster.python(f"""{COUNTER}
+            @faasm.remote
+            class Payer:
+                def pay(self, payee):
+                    first = payee.add.remote(30).result()
+                    faasm.state.set("paid", b"yes")
+                    while faasm.state.get("gate") != b"open":
+                        time.sleep(0.1)
+                    return first
+                def ready(self):
+                    pass
+            def node_of(actor):
+                listed = faasm._session.backend().request("GET", "/v1/actors").json()["actors"]
+                return next(it["node"] for it in listed if it["key"] == actor._actor_id)
+            payee, payer = Counter.remote(), None
+            while payer is None or node_of(payer) != "n2":
+                payer = Payer.remote()
+                payer.ready.remote().result()
+            faasm.state.set("gate", b"closed")
+            faasm.state.set("paid", b"no")
+            paying = payer.pay.remote(payee)
+            while faasm.state.get("paid") != b"yes":
+                time.sleep(0.1)
+            os.kill({cluster.nodes[1]["pid"]}, 9)
+            time.sleep(1)
+            faasm.state.set("gate", b"open")
+            print(paying.result(), payee.add.remote(0).result())
+            """)
+        self.assertEqual(done.stdout.split(), ["30", "30"])

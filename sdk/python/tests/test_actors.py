@@ -94,6 +94,11 @@ class Actors(unittest.TestCase):
         upload("10")
         cluster.run("actors", "upgrade", "admin/counter")
         self.assertIn(" 112 ", send("add"))
+        saved = cluster.write("counter.state", "")
+        cluster.run("actors", "export", "admin/counter", "a/é", saved)
+        cluster.run("actors", "import", "admin/counter", "copy", saved)
+        self.assertIn(" 122 ", send("add", "copy"))
+        faasm.actor.delete("counter", "copy")
         self.assertEqual([faasm.actor.delete("counter", key) for key in ("a/é", "other", "other")], [True, True, False])
 
 

@@ -29,4 +29,3 @@ impl Consensus {
         self.propose(ConsensusCommand::Cut(Box::new(command)), deadline).await
     }
 }
-

@@ -35,4 +35,3 @@ impl CutTable {
         serde_json::from_slice(bytes).map_err(|error| InvalidMetadata::Section("cut table", error))
     }
 }
-

@@ -5,10 +5,10 @@ use faasm_testkit::processes::Processes;
 
 use super::{MODES, cluster_with_probes, upload};
 
-const OLD: &str = "probe-version-1";
-const NEW: &str = "probe-version-2";
+pub const OLD: &str = "probe-version-1";
+pub const NEW: &str = "probe-version-2";
 
-fn new_probe() -> Vec<u8> {
+pub fn new_probe() -> Vec<u8> {
     let mut module = guest_bytes("actors/probe");
     let at = memchr::memmem::find(&module, OLD.as_bytes()).expect("the module has its version");
     module[at..at + NEW.len()].copy_from_slice(NEW.as_bytes());

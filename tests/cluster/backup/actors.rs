@@ -2,6 +2,8 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use faasm_testkit::guests::guest;
 use faasm_testkit::processes::Processes;
@@ -100,4 +102,75 @@ fn actors_are_restored_with_their_versions_keys_and_alarms() {
     new.run_ok(&["gc"]);
     assert_eq!(version_numbers(&new, "alice/plain")[0], 3);
     assert_eq!(send(&new, "plain", "recall"), "in-the-clear");
+}
+
+const ACCOUNTS: usize = 8;
+
+/// Moves money with one-way messages, and makes the accounts compact their logs.
+fn transfer_until(cluster: &Processes, first: usize, is_done: &AtomicBool) {
+    for round in (first..).take_while(|_| !is_done.load(Ordering::Relaxed)) {
+        let (from, to) = (round % ACCOUNTS, (round * 5 + first) % ACCOUNTS);
+        let message =
+            format!("fill {}; add -1; post {to} sleep 2, add 1; key", round / ACCOUNTS % 2);
+        cluster.actor("account", &from.to_string()).through(1 + round % 3).ask(&message);
+    }
+}
+
+/// The sum of all balances, once no money is in an outbox.
+fn settled_total(cluster: &Processes) -> i64 {
+    let keys: Vec<_> = (0..ACCOUNTS).map(|key| key.to_string()).collect();
+    let accounts: Vec<_> = keys.iter().map(|key| cluster.actor("account", key)).collect();
+    wait_until("the outboxes are empty", || {
+        accounts.iter().all(|account| {
+            account.ask("key");
+            account.view().and_then(|view| view.pending).is_some_and(|it| it.outbox == 0)
+        })
+    });
+    accounts.iter().map(|account| account.ask("add 0").parse::<i64>().expect("a balance")).sum()
+}
+
+#[test]
+fn backups_under_load_conserve_the_money_that_actors_send_each_other() {
+    let dir = tempfile::tempdir().unwrap();
+    let old = cluster_with_key_in(dir.path(), 3, "");
+    upload(&old, "account", &["--actor=durable"]);
+    let files = ["first", "second", "third"].map(|name| dir.path().join(name));
+    let is_done = AtomicBool::new(false);
+    let backups = std::thread::scope(|scope| {
+        for first in 0..6 {
+            let (old, is_done) = (&old, &is_done);
+            scope.spawn(move || transfer_until(old, first, is_done));
+        }
+        let backups = files.each_ref().map(|file| {
+            std::thread::sleep(Duration::from_millis(300));
+            old.try_run(1, &["backup", text(file)])
+        });
+        is_done.store(true, Ordering::Relaxed);
+        backups
+    });
+    assert!(backups.iter().all(Result::is_ok), "{backups:?}");
+    assert_eq!(settled_total(&old), 0);
+    drop(old);
+    for file in files {
+        let new = cluster_with_key_in(dir.path(), 1, "");
+        new.run_ok(&["restore", text(&file)]);
+        assert_eq!(settled_total(&new), 0, "{file:?}");
+    }
+}
+
+#[test]
+fn a_restored_actor_that_had_deleted_itself_still_recognizes_a_duplicate() {
+    let dir = tempfile::tempdir().unwrap();
+    let (old, file) = (cluster_with_key_in(dir.path(), 1, ""), dir.path().join("backup"));
+    upload(&old, "once", &["--actor=durable"]);
+    let send_once = |cluster: &Processes, message| {
+        cluster.actor("once", "a").send_with(message, "", &[("idempotency-key", "k")]).text()
+    };
+    assert_eq!(send_once(&old, "quit; add 1"), "1");
+    assert!(!old.run_ok(&["backup", text(&file)]).contains("actor"));
+    drop(old);
+    let new = cluster_with_key_in(dir.path(), 1, "");
+    new.run_ok(&["restore", text(&file)]);
+    assert!(actors(&new).is_empty());
+    assert_eq!(send_once(&new, "add 2"), "1");
 }

@@ -84,5 +84,8 @@ fn actors_use_the_whole_module() {
     home.write("next.wasm", [&module[..], b"\0\x02\x01x"].concat());
     run("upload alice/notes next.wasm --actor durable");
     run("actors upgrade alice/notes");
+    run("actors export alice/notes a notes.state");
+    run("actors import alice/notes copy notes.state");
     assert_eq!([actor.ask("quit"), actor.ask("")], ["one+alarm+woken woken", ""]);
+    assert!(cluster.actor("notes", "copy").ask("").starts_with("one+alarm+woken"));
 }

@@ -217,6 +217,9 @@ static bool run_on_host(const char *command, char *rest)
     } else if (IS("wait")) {
         while (state_size(rest) < 0)
             usleep(5000);
+    } else if (IS("need")) { // Fails as a handler does whose dependency is down.
+        if (state_size(rest) < 0)
+            abort();
     } else if (IS("until-cancelled")) {
         while (!actor_is_cancelled(current))
             usleep(5000);
@@ -263,7 +266,16 @@ FAASM_ACTOR(message)
     return run(message->data);
 }
 
-FAASM_ACTOR_WAKE() { wakes++; }
+// The remembered text selects a failure in the first version.
+FAASM_ACTOR_WAKE()
+{
+    wakes++;
+    const bool is_first_version = version[sizeof version - 2] == '1';
+    if (is_first_version && strcmp(state.text, "wake traps") == 0)
+        __builtin_trap();
+    while (is_first_version && strcmp(state.text, "wake hangs") == 0)
+        sleep(1);
+}
 
 // The remembered text selects a failure of either hook.
 FAASM_ACTOR_SAVE()

@@ -1,0 +1,39 @@
+// An actor whose children put objects. "discard" ignores the child's object, "keep" remembers it, and "read" outputs
+// the size of the remembered one.
+#include <faasm/actor.h>
+#include <faasm/objects.h>
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { OBJECT_BYTES = 1 << 20 };
+
+static faasm_object kept;
+
+// The child, as an ordinary function.
+int main(void)
+{
+    faasm_object object;
+    if (object_put(calloc(OBJECT_BYTES, 1), OBJECT_BYTES, &object) < 0)
+        return 1;
+    return write_call_output(&object, sizeof object);
+}
+
+FAASM_ACTOR(message)
+{
+    long long result;
+    if (strcmp(message->data, "read") == 0) {
+        result = object_size(&kept);
+    } else {
+        const int child = chain_call("producer", NULL, 0);
+        result = await_call(child);
+        if (result == 0 && strcmp(message->data, "keep") == 0) {
+            void *const output = get_call_output(child, NULL);
+            memcpy(&kept, output, sizeof kept);
+            free(output);
+        }
+    }
+    char reply[32];
+    return actor_reply(message, reply, (size_t)sprintf(reply, "%lld", result));
+}
