@@ -22,6 +22,7 @@
 //! | [`sessions`] | node liveness |
 //! | [`shards`] | the primary and the replicas of each state shard |
 //! | [`placement`] | zones, nearly full disks and the number of replicas |
+//! | [`cut`] | the instant at which a backup has all actors |
 //! | [`locks`] | global locks and deadlock detection |
 //!
 //! To replicate a new kind of state, add a command in `src/wire`, a table with an `apply` method

@@ -42,6 +42,7 @@
 //! |---|---|
 //! | `roots` | What this node's registry, calls and pins refer to |
 //! | `actor_versions` | Which versions the registry must retain for actors |
+//! | `actor_copies` | Deletion of the copies of actors that a backup has left behind |
 //! | `absence` | Which members a sweep must hear from |
 //! | `query` | Steps 2 to 4, and the responses to other nodes |
 //! | `sweep`, `bucket` | Deletion from the disk and from the bucket |

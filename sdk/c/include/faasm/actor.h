@@ -131,7 +131,8 @@ void __faasm_run_wake(void);
 // needs no main. The message is valid until the handler returns.
 // Unless the handler calls actor_reply, its reply is its return value, 0 to 255, with what it passed
 // to write_call_output. Any other return value, like a trap or exit, fails the message: a durable
-// actor loses that message's changes, and a volatile actor all its variables.
+// actor loses that message's changes, and a volatile actor all its variables. A durable actor keeps a
+// one-way message or an alarm that has failed; see `faasm actors failed`.
 #define FAASM_ACTOR(message)                                                                        \
     static int __faasm_handler(const faasm_message *);                                              \
     __FAASM_ACTOR_EXPORT(void, _faasm_wake, (void), __faasm_run_wake())                             \
