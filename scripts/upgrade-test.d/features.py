@@ -92,6 +92,21 @@ def actors(trial: Trial, variant: str) -> None:
     trial.faasm("actors", "rm", f"trial/{variant}", "a")
 
 
+@feature("retry", "discard", "export", language="c")
+def actor_maintenance(trial: Trial, variant: str) -> None:
+    function = f"maintained-{variant}-{trial.round}"
+    trial.upload(f"{function}?actor=durable", trial.modules["counter"])
+    expect(trial.invoke(f"{function}/invoke?actor=a", node="n3"), b"1")
+    path = f"/v1/actors/trial/{function}"
+    if variant == "export":
+        saved = trial.cluster.send("POST", f"{path}/export?actor=a")
+        trial.cluster.send("POST", f"{path}/import?actor=b", saved)
+        expect(trial.invoke(f"{function}/invoke?actor=b"), b"2")
+    else:
+        trial.cluster.send("POST", f"{path}/failed/{variant}?actor=a")
+    trial.faasm("delete", f"trial/{function}", "--with-actors")
+
+
 @feature()
 def actor_listing(trial: Trial) -> None:
     expect(trial.cluster.json("GET", "/v1/actors?user=load")["actors"], [])
