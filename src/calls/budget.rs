@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 use faasm_util::budget::{ByteBudget, ByteShare};
+use faasm_wire::actors::MessageKind;
 
 use super::user_account::UserAccount;
 
@@ -15,6 +16,20 @@ const USER_LIMIT_DIVISOR: u64 = 2;
 /// Outputs are spilled once a quarter of a limit is used. The rest is for inputs, and for outputs
 /// that are being written.
 const SPILL_THRESHOLD_DIVISOR: u64 = 4;
+
+/// Decides how much of the budget a user may fill with an input or an output.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PayloadClass {
+    Ordinary,
+    /// An export or an import. The user cannot make it smaller, so it may take seven eighths.
+    ActorState,
+}
+
+impl From<MessageKind> for PayloadClass {
+    fn from(kind: MessageKind) -> Self {
+        if kind.carries_state() { Self::ActorState } else { Self::Ordinary }
+    }
+}
 
 /// The memory that calls may hold on this node.
 #[derive(Debug)]
@@ -37,8 +52,27 @@ impl OutputBudget {
     /// Reserves bytes for a user's call. Fails with `FAASM_ENOMEM` at the user's or the node's
     /// limit.
     pub fn reserve(&self, user: &UserAccount, bytes: usize) -> Result<OutputShare, CallError> {
+        self.reserve_for(PayloadClass::Ordinary, user, bytes)
+    }
+
+    pub fn reserve_for(
+        &self,
+        class: PayloadClass,
+        user: &UserAccount,
+        bytes: usize,
+    ) -> Result<OutputShare, CallError> {
         let (bytes, total) = (bytes as u64, self.all.capacity());
-        let limit = total / USER_LIMIT_DIVISOR;
+        let limit = match class {
+            PayloadClass::Ordinary => total / USER_LIMIT_DIVISOR,
+            PayloadClass::ActorState => total - total / 8,
+        };
+        if class == PayloadClass::ActorState && bytes > limit {
+            let detail = format!(
+                "the actor's state has {bytes} bytes, but this node can transfer only {limit}; \
+                 use a node with more memory, or raise calls.held_bytes"
+            );
+            return Err(CallError::new(Errno::NoMem, detail));
+        }
         let own = user.memory.share_within(bytes, limit);
         let own = own.ok_or_else(|| {
             self.all.note_rejection();

@@ -19,6 +19,7 @@ use faasm_wire::objects::ActorBranch;
 use futures_util::future::BoxFuture;
 
 use super::accounts::CallPermit;
+use super::budget::PayloadClass;
 use super::endpoint::HttpExchange;
 use super::live::LiveCall;
 use super::spec::CallSpec;
@@ -49,6 +50,13 @@ pub struct MessageCall {
 impl CallRole {
     pub fn is_rank(&self) -> bool {
         matches!(self, Self::Rank(..))
+    }
+
+    pub fn payload_class(&self) -> PayloadClass {
+        match self {
+            Self::Message(message) => message.target.kind.into(),
+            _ => PayloadClass::Ordinary,
+        }
     }
 
     /// Whether an attempt that was lost can be replaced by another.

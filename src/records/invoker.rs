@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_calls::budget::PayloadClass;
 use faasm_calls::completion::CallOutcome;
 use faasm_calls::ports::no_session_error;
 use faasm_calls::role::CallRole;
@@ -212,7 +213,15 @@ impl Invoker {
         let output =
             self.records.calls.payloads.get(call, PayloadKind::Output, &outcome.output, until);
         let len = outcome.output.to_wire().0.len();
-        let output = self.records.charge_to_user(&spec.key.user, call, len, output).await?;
+        let output = match spec.role.payload_class() {
+            PayloadClass::Ordinary => {
+                self.records.charge_to_user(&spec.key.user, call, len, output).await?
+            }
+            class @ PayloadClass::ActorState => {
+                let budget = &self.records.calls.accounts.budget;
+                budget.reserve_for(class, &spec.user, len as usize)?.attach_to(output.await?)
+            }
+        };
         Ok(FinishedCall {
             call,
             node: outcome.node,

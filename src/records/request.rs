@@ -181,7 +181,11 @@ impl InvokeRequest {
             (spec.role, spec.needs.pin) = (role, Vec::new());
         }
         check_pin(node, &spec.needs.pin)?;
-        spec.share = Some(accounts.budget.reserve(&spec.user, spec.input.len())?);
+        spec.share = Some(accounts.budget.reserve_for(
+            spec.role.payload_class(),
+            &spec.user,
+            spec.input.len(),
+        )?);
         if let Some(job) = self.job {
             check_pin(node, &job.hosts.iter().map(|host| host.node).collect::<Vec<_>>())?;
             spec.role = records.jobs.enqueue(&spec, job)?;

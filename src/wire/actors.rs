@@ -285,6 +285,11 @@ impl MessageKind {
         matches!(self, Self::Upgrade | Self::ForcedUpgrade | Self::Export | Self::Import)
     }
 
+    /// Whether its input or its reply is the whole state of an actor.
+    pub fn carries_state(self) -> bool {
+        matches!(self, Self::Export | Self::Import)
+    }
+
     /// Whether an actor takes it even if its instance fails to start.
     pub fn is_maintenance(self) -> bool {
         self.runs_hooks() || matches!(self, Self::RetryFailed | Self::DiscardFailed)

@@ -10,7 +10,7 @@ use faasm_types::id::{CallId, NodeId};
 use faasm_util::clock;
 use faasm_wire::actors::requests::{ActorRequest, ActorResponse};
 use faasm_wire::actors::transport::ActorFrame;
-use faasm_wire::actors::{ActorMessage, MailRejection, MailboxResponse};
+use faasm_wire::actors::{ActorMessage, MailRejection, MailboxResponse, MessageKind};
 use faasm_wire::{MalformedMessage, decode};
 use parking_lot::Mutex;
 
@@ -97,9 +97,14 @@ impl ActorShell {
     }
 
     /// Charges an input to the user of its actor. Returns `None` if the user has no memory for it.
-    fn charge(&self, activation: CallId, input: Bytes) -> Option<Bytes> {
+    fn charge(&self, activation: CallId, kind: MessageKind, input: Bytes) -> Option<Bytes> {
         let Some(live) = self.calls.live(activation) else { return Some(input) };
-        let share = self.calls.accounts.budget.reserve(&live.spec.user, input.len()).ok()?;
+        let share = self
+            .calls
+            .accounts
+            .budget
+            .reserve_for(kind.into(), &live.spec.user, input.len())
+            .ok()?;
         Some(share.attach_to(input))
     }
 }
@@ -139,7 +144,7 @@ impl Inbound for ActorService {
         if let ActorMessage::ToActivation(id, request) = &message
             && let Some(envelope) = request.envelope()
         {
-            let Some(input) = self.shell.charge(*id, body) else {
+            let Some(input) = self.shell.charge(*id, envelope.kind, body) else {
                 let full = MailboxResponse::Rejected(envelope.id, MailRejection::Full);
                 let response = ActorMessage::FromActivation(*id, full);
                 self.shell.update(|_, _| {

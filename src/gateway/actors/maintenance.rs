@@ -36,9 +36,9 @@ pub async fn import(
     // A save hook can write as much as the function has memory.
     let function = gateway.handles.consensus.function(&actor.function);
     let limit = function.map_or(0, |entry| entry.limits.memory as usize);
-    let budget = gateway.budget.for_user(&actor.function.user);
-    let mut saved = body::read(body, limit.max(gateway.options.body_bytes), &budget).await?;
-    let saved = std::mem::take(&mut saved.bytes);
+    let budget = gateway.budget.for_user(&actor.function.user).for_large_body();
+    // This releases the body's reservation, because the message has its own.
+    let saved = body::read(body, limit.max(gateway.options.body_bytes), &budget).await?.bytes;
     let imported_bytes = saved.len() as u64;
     gateway.handles.actors.import(&actor, saved, options.timeout).await?;
     state::json_ok(&ActorImportView { imported_bytes })

@@ -34,6 +34,8 @@ pub struct BodyBudget {
     users: Arc<DashMap<Name, Arc<ByteBudget>>>,
     /// The usage of the user to whom this handle is scoped, if any.
     user_usage: Option<Arc<ByteBudget>>,
+    /// That user may hold this multiple of what remains free.
+    user_factor: usize,
 }
 
 impl BodyBudget {
@@ -43,7 +45,7 @@ impl BodyBudget {
     }
 
     pub fn of(total: Arc<ByteBudget>) -> Self {
-        Self { total, users: Arc::default(), user_usage: None }
+        Self { total, users: Arc::default(), user_usage: None, user_factor: 1 }
     }
 
     /// Scopes the budget to a user. A user may hold at most as much as remains free, so the first
@@ -59,6 +61,11 @@ impl BodyBudget {
         Self { user_usage: Some(usage), ..self.clone() }
     }
 
+    /// Lets the user hold seven eighths, for a body that can be neither streamed nor split.
+    pub fn for_large_body(self) -> Self {
+        Self { user_factor: 7, ..self }
+    }
+
     pub fn available(&self) -> usize {
         self.total.available() as usize
     }
@@ -72,7 +79,9 @@ impl BodyBudget {
 
     fn charge(&self, bytes: usize) -> Result<(), ApiError> {
         let user_usage = self.user_usage.as_ref().map_or(0, |usage| usage.used() as usize + bytes);
-        if bytes > 0 && user_usage > self.available().saturating_sub(bytes) {
+        if bytes > 0
+            && user_usage > self.available().saturating_sub(bytes).saturating_mul(self.user_factor)
+        {
             self.total.note_rejection();
             let detail = "this user has reached the per-user memory limit for bodies in flight; \
                  read the pending responses, or retry when some requests have completed";

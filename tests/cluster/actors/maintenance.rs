@@ -80,7 +80,7 @@ fn an_upgrade_that_has_timed_out_does_not_apply_later() {
 }
 
 #[test]
-fn an_actor_is_upgraded_although_its_node_has_no_memory_for_two() {
+fn an_actor_is_upgraded_and_exported_although_its_node_has_no_memory_for_two() {
     let cluster = &Processes::with_options(1, "memory.limit = '512MiB'");
     let mut module = guest_bytes("actors/large");
     upload(cluster, "large", "actor=durable", &module);
@@ -90,6 +90,11 @@ fn an_actor_is_upgraded_although_its_node_has_no_memory_for_two() {
     module[at + "large-version-".len()] = b'2';
     upload(cluster, "large", "actor=durable", &module);
     assert_eq!(cluster.run_ok(&["actors", "upgrade", "alice/large"]), "Upgraded 1 actor\n");
+    assert_eq!(actor.ask("sum"), before.replace("version-1", "version-2"));
+
+    // That is more than a user's ordinary inputs and outputs may take on this node.
+    cluster.run_ok(&["actors", "export", "alice/large", "a", &state_file(cluster)]);
+    cluster.run_ok(&["actors", "import", "alice/large", "a", &state_file(cluster)]);
     assert_eq!(actor.ask("sum"), before.replace("version-1", "version-2"));
 }
 
