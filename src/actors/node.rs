@@ -333,7 +333,7 @@ impl ActorNode {
             it.may_move(step)
                 && (it.is_handling_mail() || !is_for_cores)
                 && view.can_move(**id, to)
-                && view.can_hibernate(**id)
+                && view.can_leave_early(**id)
         });
         let chosen: Vec<CallId> = movable.map(|(id, _)| *id).take(count).collect();
         for id in chosen {
@@ -350,7 +350,7 @@ impl ActorNode {
         idle.retain(|(since_ms, id)| {
             since_ms + IDLE_RESERVATION_MS <= step.now_ms
                 && view.reserves_cores(*id)
-                && view.can_hibernate(*id)
+                && view.can_leave_early(*id)
         });
         idle.truncate(idle.len().div_ceil(EVICTION_DIVISOR));
         for (_, id) in idle {

@@ -39,6 +39,10 @@ pub trait ClusterContext {
     fn memory_capacity(&self) -> u64;
     /// Whether an instance between turns holds nothing that hibernation would lose.
     fn can_hibernate(&self, activation: CallId) -> bool;
+    /// Whether it would not lose the results of its children either, which it may want soon.
+    fn can_leave_early(&self, activation: CallId) -> bool {
+        self.can_hibernate(activation)
+    }
     /// Whether an instance is small enough to move, and may run on that node.
     fn can_move(&self, activation: CallId, to: NodeId) -> bool;
     /// Whether an instance keeps cores from other calls even while it is idle.

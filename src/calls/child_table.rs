@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{Attempt, CallId, NodeId};
 
-use super::completion::{CallOutcome, Completion};
+use super::completion::{CallOutcome, CallPayload, Completion};
 
 /// Guests receive a handle as a non-negative `i32`.
 const HANDLE_MASK: u32 = i32::MAX as u32;
@@ -72,11 +73,20 @@ impl ChildTable {
         children.find(|(_, completion)| completion.outcome().is_none()).map(|(call, _)| *call)
     }
 
-    /// The children of an actor whose outcomes it has not seen.
-    pub fn unawaited(&self) -> Vec<CallId> {
+    /// Whether an actor has children whose outcomes it has not seen.
+    pub fn has_unawaited(&self) -> bool {
+        self.children.len() > self.awaited.len()
+    }
+
+    /// Those children with their outputs, or `None` unless all of these are in this node's memory.
+    pub fn unawaited_outputs(&self) -> Option<Vec<(CallId, Bytes)>> {
         let children =
             self.children.iter().filter(|(handle, _)| !self.awaited.contains_key(handle));
-        children.map(|(_, (call, _))| *call).collect()
+        let output = |(call, completion): &ChildCall| match &completion.outcome()?.output {
+            CallPayload::InMemory(output) => Some((*call, output.clone())),
+            CallPayload::Stored(_) => None,
+        };
+        children.map(|(_, child)| output(child)).collect()
     }
 
     pub fn remove(&mut self, handle: u32) -> Option<ChildCall> {
@@ -86,7 +96,9 @@ impl ChildTable {
     }
 
     pub fn mark_awaited(&mut self, handle: u32, turn: u64) {
-        self.awaited.insert(handle, turn);
+        if self.children.contains_key(&handle) {
+            self.awaited.insert(handle, turn);
+        }
     }
 
     /// Removes the children that turns before `turn` have awaited, so that an actor does not grow.

@@ -1,5 +1,7 @@
 //! What an attempt accumulates from its completed children: their work and their outcomes. Pure.
 
+use std::time::Instant;
+
 use faasm_types::id::CallId;
 use faasm_wire::calls::FunctionWork;
 use faasm_wire::calls::record_details::{ChildSummary, FailedChild, MAX_LISTED_FAILURES};
@@ -11,6 +13,8 @@ pub(super) struct ChildTotals {
     pub work: Vec<FunctionWork>,
     /// Its count of unfinished children is not maintained.
     pub outcomes: ChildSummary,
+    /// When the last child of an actor completed that may have left objects on another node.
+    pub last_remote_child: Option<Instant>,
 }
 
 impl ChildTotals {

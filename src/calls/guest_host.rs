@@ -266,8 +266,12 @@ impl CallHost for GuestHost {
         self.children.lock().running()
     }
 
-    fn unawaited_children(&self) -> Vec<CallId> {
-        self.children.lock().unawaited()
+    fn has_unawaited_children(&self) -> bool {
+        self.children.lock().has_unawaited()
+    }
+
+    fn unawaited_outputs(&self) -> Option<Vec<(CallId, Bytes)>> {
+        self.children.lock().unawaited_outputs()
     }
 
     fn next_child_handle(&self) -> u32 {

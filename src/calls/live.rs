@@ -376,7 +376,18 @@ impl LiveCall {
         let mut totals = self.totals.lock();
         let totals = totals.get_or_insert_default();
         add_work(&mut totals.work, &outcome.work);
+        if self.spec.role.activation().is_some()
+            && matches!(child.role, CallRole::Plain | CallRole::Job(_))
+            && (outcome.node != self.spec.tree.coordinator || outcome.children.is_some())
+        {
+            totals.last_remote_child = Some(clock::now());
+        }
         !child.role.is_rank() && totals.count(child.call, || child.label(), outcome)
+    }
+
+    /// When the last child of an actor completed that may have left objects on another node.
+    pub fn last_remote_child(&self) -> Option<Instant> {
+        self.totals.lock().as_ref().and_then(|totals| totals.last_remote_child)
     }
 
     /// Summarises its children so far.

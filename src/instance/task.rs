@@ -157,9 +157,13 @@ pub trait CallHost: Send + Sync {
     fn running_child(&self) -> Option<CallId> {
         None
     }
-    /// The children of an actor whose outcomes it has not seen.
-    fn unawaited_children(&self) -> Vec<CallId> {
-        Vec::new()
+    /// Whether an actor has children whose outcomes it has not seen.
+    fn has_unawaited_children(&self) -> bool {
+        false
+    }
+    /// Those children with their outputs, or `None` unless all of these are in this node's memory.
+    fn unawaited_outputs(&self) -> Option<Vec<(CallId, Bytes)>> {
+        Some(Vec::new())
     }
     /// The handle that the next child will get.
     fn next_child_handle(&self) -> u32 {
@@ -380,6 +384,8 @@ pub struct CallControl {
     pub(super) live_threads: AtomicU32,
     /// Whether an actor's last turn left something that hibernation would lose.
     pub(super) holds_resources: AtomicBool,
+    /// Whether it left children whose outcomes the actor has not seen.
+    pub(super) has_unawaited_children: AtomicBool,
     /// These keep an actor's clocks from going backwards when it wakes.
     pub(super) monotonic_offset_ns: AtomicU64,
     pub(super) earlier_cpu_time_ns: AtomicU64,
@@ -447,6 +453,10 @@ impl CallControl {
     /// Whether more than one of the call's threads is alive.
     pub fn has_other_threads(&self) -> bool {
         self.live_threads.load(Ordering::Relaxed) > 1
+    }
+
+    pub fn has_unawaited_children(&self) -> bool {
+        self.has_unawaited_children.load(Ordering::Relaxed)
     }
 
     /// Whether an actor between turns would lose nothing by hibernating, apart from its children.

@@ -89,7 +89,7 @@ class Actors(unittest.TestCase):
         upload("1")
         send("alarm")
         eventually(lambda: " 101 " in send("read") and " 1 " in send("read", "other"), "both messages arrive")
-        self.assertRaises(faasm.errors.CallFailedError, send, "fail")
+        self.assertRaisesRegex(faasm.errors.CallFailedError, "failed after printing: .*Error", send, "fail")
         self.assertEqual(send("add"), "a/é 102 1")
         upload("10")
         cluster.run("actors", "upgrade", "admin/counter")

@@ -64,7 +64,7 @@ impl Activation {
     pub(super) fn is_moving(&self, step: &Step) -> bool {
         self.mobility.destination(step).is_some()
             && (self.turn.is_none() || self.is_durable())
-            && step.view.can_hibernate(self.id)
+            && step.view.can_leave_early(self.id)
     }
 
     /// What the header of a hibernation says.

@@ -3,7 +3,7 @@
 use std::cell::OnceCell;
 use std::sync::LazyLock;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use faasm_types::id::{CallId, FunctionKey, NodeId};
 use faasm_util::clock::{self, ExpiryTime};
@@ -13,6 +13,8 @@ use faasm_wire::objects::ObjectOwner;
 use super::shell::ActorShell;
 use crate::{ClusterContext, PROBE_DELAY, RetryPolicy};
 
+/// Within this time, another node asks whether the actor keeps the objects of a completed child.
+const OBJECT_DISCOVERY: Duration = Duration::from_secs(2);
 /// A move stops an actor while its memory is stored and restored.
 const MAX_MOVED_BYTES: u64 = 64 << 20;
 
@@ -103,6 +105,18 @@ impl ClusterContext for ShellView<'_> {
                         || it.of_user(user).has_objects_of_actor(activation)
                 })
         })
+    }
+
+    fn can_leave_early(&self, activation: CallId) -> bool {
+        self.can_hibernate(activation)
+            && self.shell.calls.live(activation).is_some_and(|live| {
+                // Before an upgrade is finalized, no node asks about its children's objects.
+                let are_objects_known = |completed_at: Instant| {
+                    self.is_finalized() && completed_at + OBJECT_DISCOVERY <= clock::now()
+                };
+                !live.control.has_unawaited_children()
+                    && live.last_remote_child().is_none_or(are_objects_known)
+            })
     }
 
     /// The scheduler has placed an actor with a reservation where that fits.

@@ -195,7 +195,7 @@ impl TurnLoop<'_> {
         state.child_output = None;
         while let Some(open) = state.actor().open.keys().next().copied() {
             let (result, output) = match open == handle {
-                true => (Ok(result_from_exit_code(code).map_err(abort_call)?), output.clone()),
+                true => (Ok(handler_result(code, state).map_err(abort_call)?), output.clone()),
                 false => (Err(failure("the actor ended its turn without a reply")), Bytes::new()),
             };
             // This fails only if another thread has just replied.
@@ -258,6 +258,7 @@ impl TurnLoop<'_> {
         if self.state().host.running_child().is_some() || !self.image_obstacles().is_empty() {
             return Ok(None);
         }
+        let Some(unawaited) = self.state().host.unawaited_outputs() else { return Ok(None) };
         let mut scanner = ReferenceScanner::new(ActorBranch::marker(self.state().call.call));
         let store = &mut self.wasm.store;
         let metadata = self.access.capture(store)?;
@@ -270,14 +271,21 @@ impl TurnLoop<'_> {
         }
         let state = self.state();
         scanner.scan(&state.actor().alarm_input);
-        scanner.found.extend(state.host.unawaited_children().into_iter().map(ActorBranch::of));
+        for (child, output) in unawaited {
+            scanner.found.insert(ActorBranch::of(child));
+            scanner.scan(&output);
+            state.end_slice_if_over().await;
+        }
         Ok(Some(scanner.found))
     }
 
     fn report_resources(&mut self) {
         let is_held =
             self.module.exports.snapshot.is_none() || obstacles::has_resources(self.state());
-        self.state().control.holds_resources.store(is_held, Ordering::Relaxed);
+        let state = self.state();
+        state.control.holds_resources.store(is_held, Ordering::Relaxed);
+        let has_children = state.host.has_unawaited_children();
+        state.control.has_unawaited_children.store(has_children, Ordering::Relaxed);
     }
 
     fn image_obstacles(&mut self) -> Vec<String> {
@@ -363,8 +371,10 @@ impl TurnLoop<'_> {
 
     /// Calls the save or the load hook, and returns its output.
     async fn call_hook(&mut self, name: &str, input: Bytes) -> Result<Result<Bytes, CallError>> {
+        let kind = name.trim_start_matches("_faasm_");
         let Some(hook) = self.export(name).and_then(|it| it.typed(&self.wasm.store).ok()) else {
-            return Ok(Err(failure(format!("the actor's code has no hook `int {name}(void)`"))));
+            let detail = format!("the actor's code has no {kind} hook (the export `{name}`)");
+            return Ok(Err(failure(detail)));
         };
         self.state().log_captured_stdout();
         self.state().exchange_io(input);
@@ -377,7 +387,7 @@ impl TurnLoop<'_> {
         }
         let log = self.state().log.tail(MAX_QUOTED_LOG);
         let separator = if log.is_empty() { "" } else { ": " };
-        Ok(Err(failure(format!("the actor's hook `{name}` returned {code}{separator}{log}"))))
+        Ok(Err(failure(format!("the actor's {kind} hook returned {code}{separator}{log}"))))
     }
 
     fn export(&mut self, name: &str) -> Option<Func> {
@@ -417,6 +427,17 @@ where
 
 fn is_alone(state: &InstanceState) -> bool {
     state.thread.as_ref().is_none_or(GuestThread::is_alone)
+}
+
+/// Python returns -1 after an uncaught exception, which the last line of the log then names.
+fn handler_result(code: i32, state: &InstanceState) -> Result<u8, CallError> {
+    if code != -1 {
+        return result_from_exit_code(code);
+    }
+    Err(failure(match state.log.tail(MAX_QUOTED_LOG).lines().last() {
+        Some(line) => format!("the handler failed after printing: {line}"),
+        None => "the handler failed: it exited, or returned -1".to_owned(),
+    }))
 }
 
 fn failure(detail: impl Into<String>) -> CallError {

@@ -122,7 +122,7 @@ fn an_image_is_rejected_by_other_code() {
     let world = FunctionFixture::new(4);
     let entry = world.module(&program(PLAIN));
     let actor = TestActor::volatile(&world, &entry, Vec::new());
-    assert!(actor.execute(ActorCommand::Save).unwrap_err().detail.contains("has no hook"));
+    assert!(actor.execute(ActorCommand::Save).unwrap_err().detail.contains("has no save hook"));
     let other = TestActor::volatile(&world, &with_snapshot(&world, &entry), actor.checkpoint());
     assert!(error(other.run.wait()).detail.contains("another module or snapshot"));
 }

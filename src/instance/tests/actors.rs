@@ -142,10 +142,7 @@ fn new_code_loads_what_old_code_saves_unless_its_hook_fails() {
         TestActor::durable(&world, &new, from.execute(ActorCommand::Save).unwrap())
     };
     results(&mut actor, [0; 9]);
-    assert_eq!(
-        error(upgrade(&actor).run.wait()).detail,
-        "the actor's hook `_faasm_load` returned 1"
-    );
+    assert_eq!(error(upgrade(&actor).run.wait()).detail, "the actor's load hook returned 1");
     assert_eq!(results(&mut actor, [0]), [10]);
     let mut upgraded = upgrade(&actor);
     assert_eq!(results(&mut upgraded, [1]), [11]);

@@ -48,7 +48,7 @@ fn an_import_keeps_the_alarm_and_a_rejected_one_changes_nothing() {
     transfer("export", "bad").unwrap();
     for key in ["target", "missing"] {
         let (_, error) = transfer("import", key).expect_err("the load hook fails");
-        assert!(error.contains("_faasm_load"), "{error}");
+        assert!(error.contains("load hook"), "{error}");
     }
     assert_eq!(target.ask("add 0"), "7");
     assert!(cluster.actor("durable", "missing").view().is_none());

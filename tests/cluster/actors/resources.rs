@@ -21,6 +21,24 @@ fn idle_actors_yield_their_cores_to_a_call_from_another_node() {
 }
 
 #[test]
+fn an_idle_actor_keeps_its_cores_until_it_has_awaited_its_children() {
+    let cluster = &cluster_with_probes(1, "function.workers = 2", &[]);
+    let module = guest_bytes("actors/collector");
+    upload(cluster, "collector", "actor=durable&cpus=1", &module);
+    upload(cluster, "producer", "", &module);
+    upload_probe(cluster, "plain", "cpus=2");
+    let call = |timeout: &str| {
+        let request = format!("POST /v1/functions/alice/plain/invoke?timeout={timeout}");
+        cluster.admin().request(1, &request, b"add 7").status
+    };
+    let actor = cluster.actor("collector", "a");
+    assert_eq!(actor.ask("start"), "0");
+    assert_eq!(call("2s"), 504);
+    assert_eq!(actor.ask("finish"), "0");
+    assert_eq!(call("20s"), 200);
+}
+
+#[test]
 fn a_timeout_names_the_limit_of_the_node_that_cannot_start_the_actor() {
     let cluster = &cluster_with_probes(2, "actors.active_per_user = 1", &["plain"]);
     upload_probe(cluster, "pinned", "actor=durable&pin=2");
