@@ -31,7 +31,7 @@ impl StoredActor {
         let prefix = CutPrefix {
             len: self.len,
             wake_ms: directory.wake_ms,
-            dead_letters: directory.extension.dead_letters,
+            failed_messages: directory.extension.failed_messages,
             has_image: self.header.layout.has_image,
             was_deleted: !self.exists(),
             was_outdated: self.mode() == ActorMode::Volatile && directory.owner.is_some(),
@@ -47,7 +47,7 @@ impl StoredActor {
         let mut header = StoredHeader { stamp: None, ..StoredHeader::clone(&self.header) };
         header.directory.owner = None;
         header.directory.wake_ms = prefix.wake_ms;
-        header.directory.extension.dead_letters = prefix.dead_letters;
+        header.directory.extension.failed_messages = prefix.failed_messages;
         header.layout.has_image = prefix.has_image;
         if prefix.was_deleted && self.exists() {
             // A claim has created the successor of a deletion marker since.

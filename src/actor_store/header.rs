@@ -96,7 +96,7 @@ pub struct CutStamp {
 pub struct CutPrefix {
     pub len: u64,
     pub wake_ms: Option<u64>,
-    pub dead_letters: u32,
+    pub failed_messages: u32,
     pub has_image: bool,
     pub was_deleted: bool,
     /// Whether it was a volatile actor with an owner, whose records are out of date.

@@ -31,7 +31,7 @@ pub struct ActorManifest {
     first_version: u64,
     layout: RecordLayout,
     #[serde(default, skip_serializing_if = "is_zero")]
-    dead_letters: u32,
+    failed_messages: u32,
 }
 
 fn is_zero(count: &u32) -> bool {
@@ -103,7 +103,7 @@ impl ActorStore {
             owner: _,
             claim: _,
         } = directory;
-        let HeaderExtension { dead_letters, moved: _, restored_ms: _ } = extension;
+        let HeaderExtension { failed_messages, moved: _, restored_ms: _ } = extension;
         let ActorReservation { cpus: millicores, memory: reserve_memory } = reservation;
         let size = actor.record_bytes();
         let manifest = ActorManifest {
@@ -116,7 +116,7 @@ impl ActorStore {
             code,
             first_version,
             layout,
-            dead_letters,
+            failed_messages,
         };
         let key = self.key(&actor.id, &actor.header).await?;
         Ok(ActorExport { manifest, key, records: StoredFragments::new(self, actor) })
@@ -138,7 +138,7 @@ impl ActorStore {
         let reservation =
             ActorReservation { cpus: manifest.millicores, memory: manifest.reserve_memory };
         let extension =
-            HeaderExtension { dead_letters: manifest.dead_letters, moved: None, restored_ms };
+            HeaderExtension { failed_messages: manifest.failed_messages, moved: None, restored_ms };
         // The wake-up of a deletion marker removes it.
         let earliest_removal_ms = restored_ms.filter(|_| manifest.is_deletion_marker());
         let wake_ms = wake_ms.max(earliest_removal_ms.map(|at_ms| at_ms + RESTORE_GRACE_MS));

@@ -107,7 +107,7 @@ struct Fixture {
     mode: ActorMode,
 }
 
-fn actor() -> ActorId {
+pub fn actor() -> ActorId {
     ActorId { function: FunctionKey::new("alice", "f").unwrap(), key: ActorKey::new("k").unwrap() }
 }
 

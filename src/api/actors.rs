@@ -30,9 +30,9 @@ pub struct ActorView {
     pub generation: u64,
     /// Its size in the state.
     pub stored_bytes: u64,
-    /// The one-way messages and alarms that have failed, and have no retry left.
+    /// The one-way messages and alarms that have failed, with or without a retry left.
     #[serde(default)]
-    pub dead_letters: u64,
+    pub failed_messages: u64,
     /// Absent in listings, and if its stored records cannot be read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pending: Option<PendingWorkView>,
@@ -132,9 +132,9 @@ pub struct ActorUpgradeView {
 pub struct DeletedActorView {
     /// Its key.
     pub deleted: String,
-    /// The number of dead letters that were deleted with it; absent if there were none.
+    /// The number of failed messages that were deleted with it; absent if there were none.
     #[serde(default, skip_serializing_if = "is_zero")]
-    pub dead_letters: u64,
+    pub failed_messages: u64,
 }
 
 fn is_zero(count: &u64) -> bool {

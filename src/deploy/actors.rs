@@ -76,6 +76,9 @@ pub async fn outdated_warning(
     previous?.settings.actor?;
     // The version is already committed, and the warning is true even if there are no actors.
     exist(handles, key).await.unwrap_or(true).then(|| {
-        format!("existing actors keep their version until you run `faasm actors upgrade {key}`")
+        format!(
+            "existing actors keep their version until you run `faasm actors upgrade {key}`; \
+             retries, secrets and network rules need no upgrade"
+        )
     })
 }

@@ -174,7 +174,7 @@ pub struct ActorHeader {
 /// The fields of a header that require protocol version 14.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct HeaderExtension {
-    pub dead_letters: u32,
+    pub failed_messages: u32,
     /// Set from the release that moves the actor until the next claim.
     pub moved: Option<ActorMove>,
     /// When it was restored from a backup, in milliseconds since 1970.

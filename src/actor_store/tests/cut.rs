@@ -105,7 +105,7 @@ async fn a_header_has_the_format_of_release_0_4_unless_it_needs_the_extension() 
     assert_eq!(cluster.stored_bytes(&actor)[0], 1);
     *cluster.cut.lock() = Some(CUT);
     let moved = Some(ActorMove { to: NodeId(2), at_ms: 3 });
-    let extension = HeaderExtension { dead_letters: 1, moved, restored_ms: Some(4) };
+    let extension = HeaderExtension { failed_messages: 1, moved, restored_ms: Some(4) };
     let actor =
         store.append(&actor, ActorHeader { extension, ..actor.header() }, &[]).await.unwrap();
     assert_eq!(cluster.stored_bytes(&actor)[0], 2);

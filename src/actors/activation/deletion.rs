@@ -46,7 +46,7 @@ impl Activation {
 
     pub(super) fn write_marker(&mut self, step: &mut Step) {
         self.discard_dead_letters(step);
-        self.header.extension.dead_letters = 0;
+        self.header.extension.failed_messages = 0;
         let wake_ms = Some(step.view.wall_ms() + MARKER_RETENTION_MS + MAX_SKEW_MS);
         let generation = DELETED_GENERATION;
         let header = ActorHeader { owner: None, generation, wake_ms, ..self.header };

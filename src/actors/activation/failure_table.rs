@@ -41,6 +41,10 @@ impl FailureTable {
         self.mail.into_values().collect()
     }
 
+    pub fn count(&self) -> usize {
+        self.mail.len()
+    }
+
     pub fn dead_letter_count(&self) -> usize {
         self.mail.len() - self.retries.len()
     }
@@ -56,6 +60,17 @@ impl FailureTable {
 
     pub fn is_full(&self) -> bool {
         self.mail.len() >= MAX_FAILURES || self.bytes >= MAX_FAILURE_BYTES
+    }
+
+    /// Whether the actor's own one-way messages alone fill the table.
+    pub fn is_full_of_undelivered(&self) -> bool {
+        if !self.is_full() {
+            return false;
+        }
+        let is_undelivered =
+            |mail: &&FailedMail| matches!(mail.origin, MailOrigin::Undelivered { .. });
+        let sizes = self.mail.values().filter(is_undelivered).map(failure_size);
+        sizes.clone().count() >= MAX_FAILURES || sizes.sum::<usize>() >= MAX_FAILURE_BYTES
     }
 
     pub fn next_number(&self) -> u64 {
@@ -112,5 +127,35 @@ impl FailureTable {
         let dropped = (self.dropped > 0).then_some(JournalEntry::Dropped(self.dropped));
         let mail = self.mail.values().map(|mail| JournalEntry::Failed(Box::new(mail.clone())));
         last.into_iter().chain(dropped).chain(mail)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use faasm_types::errno::{CallError, Errno};
+
+    use super::*;
+
+    #[test]
+    fn only_undelivered_messages_keep_an_actor_from_posting() {
+        let to = crate::tests::actor();
+        let undelivered = MailOrigin::Undelivered { to: (&to).into(), may_have_applied: false };
+        let mut table = FailureTable::default();
+        for (origin, is_blocked) in [(MailOrigin::Function, false), (undelivered, true)] {
+            for _ in 0..MAX_FAILURES {
+                table.insert(FailedMail {
+                    number: table.next_number(),
+                    origin: origin.clone(),
+                    trace: 0,
+                    input: Vec::new(),
+                    error: CallError::new(Errno::Failed, "trap"),
+                    attempts: 1,
+                    failed_ms: 0,
+                    retry_ms: None,
+                });
+            }
+            assert!(table.is_full());
+            assert_eq!(table.is_full_of_undelivered(), is_blocked);
+        }
     }
 }

@@ -193,7 +193,8 @@ impl Activation {
             };
             if !is_eligible(mail) {
                 let detail = format!(
-                    "the actor {} has replaced the failed alarm {number} since; discard it instead",
+                    "the actor {} has set or cleared its alarm since the alarm {number} failed; \
+                     discard that instead",
                     self.actor
                 );
                 return Err(CallError::new(Errno::Stale, detail));

@@ -86,8 +86,8 @@ impl Activation {
     pub(super) fn on_hooks_rejected(&mut self, error: CallError, step: &mut Step) {
         let Some((envelope, _)) = self.mailbox.pop() else { return };
         // A failed import must not leave behind the empty actor that it has created.
-        let is_leftover =
-            envelope.kind == MessageKind::Import && self.is_new && self.mailbox.len() == 1;
+        let is_import = matches!(envelope.kind, MessageKind::Import | MessageKind::Tombstone);
+        let is_leftover = is_import && self.is_new && self.mailbox.len() == 1;
         self.finish(envelope.id, error.into(), step);
         if is_leftover {
             self.write_last(StopReason::Deleted, StoredChange::Delete, step);

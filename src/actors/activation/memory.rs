@@ -61,7 +61,9 @@ impl Activation {
             messages,
             bytes,
             memory: assured.max(self.allowance.headroom as usize),
-            has_too_many_failures: self.is_blocked_by_failures(step),
+            // Other failures do not count, because their retries must be able to post.
+            has_too_many_failures: self.is_blocked_by_failures(step)
+                && self.journal.failures.is_full_of_undelivered(),
         }
     }
 

@@ -148,7 +148,10 @@ impl Activation {
                 self.is_unused_successor = successor.is_some();
                 self.is_new = successor.is_none();
                 let creation = successor.unwrap_or_else(|| step.view.random());
-                ActorHeader { creation, generation: 1, reservation, ..ActorHeader::default() }
+                let mut header =
+                    ActorHeader { creation, generation: 1, reservation, ..ActorHeader::default() };
+                header.extension.restored_ms = marker.and_then(|it| it.extension.restored_ms);
+                header
             }
             _ if marker.is_some_and(|marker| deletion::has_expired(&marker, step)) => {
                 return self.write_last(StopReason::NotStarted, StoredChange::Delete, step);

@@ -196,7 +196,7 @@ impl Activation {
             .filter(|at_ms| self.header.wake_ms.is_none_or(|scheduled| scheduled > *at_ms));
         self.header.wake_ms = schedule_wake_ms.or(self.header.wake_ms);
         if self.has_journal {
-            self.header.extension.dead_letters = self.journal.failures.dead_letter_count() as u32;
+            self.header.extension.failed_messages = self.journal.failures.count() as u32;
         }
         let mut header = self.header;
         header.owner.take_if(|_| releases);

@@ -48,7 +48,7 @@ impl Router {
         let (call, serial) = (context.call, self.index.next_serial());
         let actor = ActorId { function, key: target.key };
         let bypasses = waiter == MessageWaiter::Client
-            && self.routes.get(&actor).is_some_and(|route| route.is_blocked(self.sender));
+            && self.routes.get(&actor).is_some_and(|route| route.is_stalled(self.sender));
         let (sender, number, ack) = match target.sequence {
             Some(it) => (SenderId::Client(it.sender), it.number, it.ack),
             None if bypasses => (self.bypass_sender, serial, 0),

@@ -138,8 +138,8 @@ impl Route {
         self.state
     }
 
-    pub fn is_blocked(&self, sender: SenderId) -> bool {
-        self.streams.get(&sender).is_some_and(MessageStream::is_blocked)
+    pub fn is_stalled(&self, sender: SenderId) -> bool {
+        self.streams.get(&sender).is_some_and(MessageStream::is_stalled)
     }
 
     pub fn enqueue(&mut self, message: PendingMessage, step: &mut Step) {

@@ -161,6 +161,11 @@ impl MessageStream {
         self.space_backoff_ms > 0
     }
 
+    /// Whether an awaited message would queue behind one that may be retried for hours.
+    pub fn is_stalled(&self) -> bool {
+        self.is_blocked() || (self.pauses > 0 && self.first().is_some_and(|it| it.is_unawaited))
+    }
+
     /// When its commit was last rejected, if it is blocked.
     pub fn rejected_ms(&self) -> Option<u64> {
         self.is_blocked().then_some(self.rejected_ms)

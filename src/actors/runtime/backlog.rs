@@ -46,7 +46,7 @@ impl Actors {
         let header = actor.header();
         let is_outdated = actor.mode() == ActorMode::Volatile && header.owner.is_some();
         // Any work in the store has a wake-up.
-        if is_outdated || (header.wake_ms.is_none() && header.extension.dead_letters == 0) {
+        if is_outdated || (header.wake_ms.is_none() && header.extension.failed_messages == 0) {
             return Ok(StoredBacklog::default());
         }
         let records = self.shell.store.read(actor).collect(RecordKind::Journal).await?;

@@ -39,13 +39,13 @@ const MIN_OPEN_POLL_INTERVAL: Duration = Duration::from_millis(2);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DeletedActor {
     /// The number of dead letters that it had.
-    pub dead_letters: u32,
+    pub failed_messages: u32,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DeletedActors {
     pub actors: u64,
-    pub dead_letters: u64,
+    pub failed_messages: u64,
 }
 
 /// The activations of one function that this node causes.
@@ -131,19 +131,19 @@ impl ActorShell {
             // Its owner is unknown. An activation ends when its next commit finds no value.
             Err(ActorStoreError::Damaged(..)) => {
                 if self.store.delete_damaged(actor).await? {
-                    return Ok(Some(DeletedActor { dead_letters: 0 }));
+                    return Ok(Some(DeletedActor { failed_messages: 0 }));
                 }
                 self.store.lookup(actor).await?
             }
             found => found?,
         };
         let Some(stored) = found else { return Ok(None) };
-        let dead_letters = stored.header().extension.dead_letters;
+        let failed_messages = stored.header().extension.failed_messages;
         self.delete_found(stored).await?;
-        if dead_letters > 0 {
-            self.report_dead_letters(actor, DeadLetterEvent::Deleted(dead_letters));
+        if failed_messages > 0 {
+            self.report_dead_letters(actor, DeadLetterEvent::Deleted(failed_messages));
         }
-        Ok(Some(DeletedActor { dead_letters }))
+        Ok(Some(DeletedActor { failed_messages }))
     }
 
     /// Spares the actors of a function that has been uploaded under the same name meanwhile.
@@ -160,9 +160,9 @@ impl ActorShell {
             let deletions = stream::iter(ids).map(|id| async move { self.delete_actor(&id).await });
             let mut deletions = deletions.buffer_unordered(CONCURRENT_DELETIONS).boxed();
             while let Some(found) = deletions.next().await {
-                if let Some(DeletedActor { dead_letters }) = found? {
+                if let Some(DeletedActor { failed_messages }) = found? {
                     deleted.actors += 1;
-                    deleted.dead_letters += u64::from(dead_letters);
+                    deleted.failed_messages += u64::from(failed_messages);
                 }
             }
             after = page.next;

@@ -202,7 +202,7 @@ impl ActivationCall for ActorInstance {
         let view = ShellView::new(&self.shell);
         let capacity = self.shell.tables.lock().node.outbox_capacity(self.id, &view);
         if capacity.has_too_many_failures {
-            let detail = "the actor has its maximum of failed messages; use `faasm actors retry` \
+            let detail = "the actor has its maximum of undelivered messages; use `faasm actors retry` \
                           or `faasm actors discard`";
             return Err(CallError::new(Errno::Full, detail));
         }

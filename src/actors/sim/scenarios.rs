@@ -406,6 +406,7 @@ fn at_the_limit_dead_letters_are_dropped_unless_the_actor_has_retries() {
         let counts = world.store[&actor("d1")].backlog().counts;
         assert_eq!((counts.dead_letters, counts.dropped), (1_024, dropped));
         assert_eq!(world.store[&actor("d2")].backlog().counts.outbox, outbox);
+        assert!(world.call("d1", Action::Add).is_ok(), "awaited messages are still handled");
     }
 }
 

@@ -34,8 +34,12 @@ impl StoredActor {
     /// The tokens of the alarms and one-way messages that it has failed to handle.
     pub fn dead_letters(&self) -> Vec<u64> {
         let mut failed = self.backlog().failed;
+        assert_eq!(
+            failed.len(),
+            self.header.extension.failed_messages as usize,
+            "the header's count"
+        );
         failed.retain(|mail| mail.retry_ms.is_none());
-        assert_eq!(failed.len(), self.header.extension.dead_letters as usize, "the header's count");
         failed.retain(|mail| !matches!(mail.origin, MailOrigin::Undelivered { .. }));
         failed.iter().map(|mail| decode_memory(&mail.input)[0]).collect()
     }
@@ -186,7 +190,7 @@ impl World {
             StoredChange::Delete => return Some(WriteReceipt { mode, needs_compaction: false }),
         }
         let needs_compaction = stored.journal.len() > MAX_LOG;
-        if stored.header.extension.dead_letters > 0 {
+        if stored.header.extension.failed_messages > 0 {
             self.workload.dead_letters.extend(stored.dead_letters());
         }
         self.store.insert(actor, stored);

@@ -31,7 +31,7 @@ pub struct DeleteArgs {
     /// Function to delete, with all its versions; NAME alone uses your own user.
     #[arg(value_name = "USER/NAME")]
     function: FunctionName,
-    /// Also delete its actors, with their variables, alarms and dead letters.
+    /// Also delete its actors, with their variables, alarms and failed messages.
     #[arg(long)]
     with_actors: bool,
 }

@@ -75,7 +75,8 @@ pub struct FunctionFlags {
     /// once. For a durable actor: how often a failed one-way message or alarm is retried.
     #[arg(long, value_name = "N")]
     retries: Option<u32>,
-    /// Additional causes for retrying durable calls, up to --retries times: failure, timeout.
+    /// Additional causes for retrying durable calls, up to --retries times: failure, timeout. For a
+    /// durable actor: the only causes.
     #[arg(long, value_name = "CAUSES", value_delimiter = ',')]
     retry_on: Vec<RetryCause>,
     /// Delay before such a retry, such as 1s; doubles with each attempt.

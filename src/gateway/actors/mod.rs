@@ -47,7 +47,7 @@ pub async fn show(gateway: Gateway, FunctionPath(key): FunctionPath, uri: Uri) -
     let mut view = view(&gateway, &actor);
     match gateway.handles.actors.backlog(actor).await {
         Ok(ActorBacklog { alarm_ms, mailbox, outbox, retrying, dead_letters, dropped: _ }) => {
-            view.dead_letters = dead_letters;
+            view.failed_messages = dead_letters + retrying;
             view.pending = Some(PendingWorkView { alarm_ms, mailbox, outbox, retrying });
         }
         // Clients use this route to learn whether an actor exists, even a damaged one.
@@ -64,8 +64,8 @@ async fn find(gateway: &GatewayState, id: &ActorId) -> Result<StoredActor, ApiEr
 pub async fn delete(gateway: Gateway, FunctionPath(key): FunctionPath, uri: Uri) -> HandlerResult {
     let id = parse_actor(key, uri.query())?;
     let deleted = gateway.handles.actors.delete(&id).await?.ok_or_else(|| not_found(&id))?;
-    let dead_letters = deleted.dead_letters.into();
-    state::json_ok(&DeletedActorView { deleted: id.key.into(), dead_letters })
+    let failed_messages = deleted.failed_messages.into();
+    state::json_ok(&DeletedActorView { deleted: id.key.into(), failed_messages })
 }
 
 fn view(gateway: &GatewayState, actor: &StoredActor) -> ActorView {
@@ -87,7 +87,7 @@ fn view(gateway: &GatewayState, actor: &StoredActor) -> ActorView {
         outdated: current.is_some_and(|current| current.meta.number > actor.version_number()),
         generation: header.generation,
         stored_bytes: actor.stored_bytes(),
-        dead_letters: header.extension.dead_letters.into(),
+        failed_messages: header.extension.failed_messages.into(),
         pending: None,
     }
 }

@@ -152,9 +152,9 @@ pub async fn delete(gateway: Gateway, FunctionPath(key): FunctionPath, uri: Uri)
     let mut warnings = Vec::new();
     if request::parse_flag(uri.query(), "with_actors")? {
         let deleted = faasm_deploy::delete_with_actors(&gateway.handles, &key).await?;
-        if deleted.dead_letters > 0 {
-            let dead_letters = counted(deleted.dead_letters, "dead letter");
-            warnings.push(format!("its actors were deleted with {dead_letters}"));
+        if deleted.failed_messages > 0 {
+            let failed_messages = counted(deleted.failed_messages, "failed message");
+            warnings.push(format!("its actors were deleted with {failed_messages}"));
         }
     } else {
         faasm_deploy::delete(&gateway.handles, &key).await?;

@@ -71,6 +71,7 @@ fn with_retries_an_outage_loses_no_message_and_ends_no_periodic_alarm() {
         });
     }
     assert_eq!(payer.view().and_then(|view| view.pending).map(|it| it.outbox), Some(1));
+    assert_eq!(failed(cluster, &[]).len(), 2, "the list of all actors has pending retries too");
     signal(cluster, "database");
     payee.ask_until("add 0", "2");
     clock.ask_until("add 0", "2");
@@ -86,7 +87,7 @@ fn a_message_that_a_volatile_recipient_loses_is_a_dead_letter_of_its_sender() {
     assert_eq!([letter.key, letter.kind, to.function], ["sender", "undelivered", "alice/volatile"]);
     assert!(letter.may_have_applied);
     let removal = cluster.faasm(&["actors", "rm", "alice/durable", "sender"]);
-    assert!(String::from_utf8_lossy(&removal.stderr).contains("deleted with 1 dead letter"));
+    assert!(String::from_utf8_lossy(&removal.stderr).contains("deleted with 1 failed message"));
 }
 
 #[test]
@@ -102,7 +103,7 @@ fn a_description_shows_the_pending_work_of_an_active_and_of_a_hibernated_actor()
     assert!(hibernated.alarm_ms.is_some() && hibernated.outbox == 0, "{hibernated:?}");
     let shown = cluster.run_ok(&["actors", "show", "alice/durable", "waiting"]);
     assert!(
-        ["alarm", "mailbox", "outbox", "dead letters"].iter().all(|it| shown.contains(it)),
+        ["alarm", "mailbox", "outbox", "failed messages"].iter().all(|it| shown.contains(it)),
         "{shown}"
     );
 }
@@ -140,8 +141,9 @@ fn a_function_is_deleted_with_actors_that_keep_creating_each_other() {
     for key in ["a", "b", "c"] {
         cluster.actor("durable", key).ask("count-to 1000000000");
     }
-    let (_, refusal) = cluster.try_run(1, &["delete", "alice/durable"]).expect_err("it has actors");
-    assert!(refusal.contains("--with-actors"), "{refusal}");
+    let (_, rejection) =
+        cluster.try_run(1, &["delete", "alice/durable"]).expect_err("it has actors");
+    assert!(rejection.contains("--with-actors"), "{rejection}");
     cluster.run_ok(&["delete", "alice/durable", "--with-actors"]);
     upload_probe(cluster, "durable", "actor=durable");
     assert!(["a", "b", "c"].iter().all(|key| cluster.actor("durable", key).view().is_none()));

@@ -18,17 +18,18 @@ use crate::{GlobalArgs, out};
 
 /// A table has this much of an input and of an error.
 const MAX_INPUT_CHARS: usize = 32;
-const MAX_ERROR_CHARS: usize = 80;
+const MAX_ERROR_CHARS: usize = 160;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A dead letter is a one-way message or an alarm that has failed in a durable actor, and has no retry
-left. With a key, the list also has the messages that wait for a retry.
+A durable actor keeps each one-way message or alarm that has failed. Its status is `retrying`, `dead`
+if it has no retry left, or `replaced` if it is an alarm and the actor has set another. With --json,
+the list has whole errors and longer inputs.
 
 Examples:
   faasm actors failed
   faasm actors failed alice/account grace
-  faasm actors failed alice/account grace --input 3 >message.bin")]
+  faasm actors failed alice/account grace --input 3")]
 pub struct ListFailedArgs {
     /// List only those of this function's actors; NAME alone uses your own user.
     #[arg(value_name = "USER/NAME")]
@@ -76,7 +77,7 @@ pub fn list(globals: &GlobalArgs, client: &ClusterClient, args: &ListFailedArgs)
         found.push(client.failed_messages(function, key.as_str())?);
     } else {
         let actors = listing::list(client, args.user.as_ref(), function.as_ref())?;
-        for actor in actors.into_iter().filter(|actor| actor.dead_letters > 0) {
+        for actor in actors.into_iter().filter(|actor| actor.failed_messages > 0) {
             let function: FunctionKey = actor.function.parse().map_err(|error| {
                 CliError::new(
                     ExitCodes::Rejected,
@@ -102,7 +103,10 @@ pub fn list(globals: &GlobalArgs, client: &ClusterClient, args: &ListFailedArgs)
     out::report(globals, &all, table)?;
     if all.dropped > 0 {
         let dropped = counted(all.dropped, "older dead letter");
-        out::note(format_args!("faasm: warning: actors that had too many have dropped {dropped}"));
+        out::note(format_args!(
+            "faasm: warning: these actors have dropped {dropped} at their limit; with --retries, \
+             their senders would wait instead"
+        ));
     }
     Ok(())
 }
@@ -150,10 +154,17 @@ pub fn change(
     };
     let outcome = match &args.key {
         Some(key) => operation(key.as_str()).map(|_| bulk::BulkOutcome::default())?,
-        None => bulk::apply_to(client, function, &[], |actor| actor.dead_letters > 0, operation)?,
+        None => {
+            bulk::apply_to(client, function, &[], |actor| actor.failed_messages > 0, operation)?
+        }
     };
     let changed = changed.into_inner();
     let text = format!("{verb} {}", counted(changed, "failed message"));
     out::report(globals, &serde_json::json!({ "changed": changed }), text)?;
+    if changed == 0 {
+        out::note(format_args!(
+            "faasm: note: without ids, this selects only dead letters; see `faasm actors failed`"
+        ));
+    }
     outcome.into_result()
 }

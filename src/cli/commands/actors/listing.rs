@@ -36,9 +36,9 @@ pub fn table(actors: &[ActorView]) -> TextTable {
         "FUNCTION", "KEY", "MODE", "STATUS", "NODE", "STORED", "VERSION", "FAILED",
     ]);
     for actor in actors {
-        let ActorView { function, key, mode, status, dead_letters, .. } = actor;
+        let ActorView { function, key, mode, status, failed_messages, .. } = actor;
         let (node, stored) = (or_dash(actor.node.as_ref()), size(actor.stored_bytes));
-        table.row(&[function, key, mode, status, &node, &stored, &version(actor), dead_letters]);
+        table.row(&[function, key, mode, status, &node, &stored, &version(actor), failed_messages]);
     }
     table
 }
@@ -59,7 +59,7 @@ pub fn description(actor: &ActorView) -> TextTable {
         table.row(&[&"outbox", &pending.outbox]);
         table.row(&[&"retrying", &pending.retrying]);
     }
-    table.row(&[&"dead letters", &actor.dead_letters]);
+    table.row(&[&"failed messages", &actor.failed_messages]);
     table
 }
 

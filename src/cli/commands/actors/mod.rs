@@ -56,7 +56,7 @@ Examples:
   faasm actors discard alice/account grace 3
   faasm actors discard alice/account --all")]
     Discard(ChangeFailedArgs),
-    /// Delete actors with their variables, alarms and dead letters. Their pending messages fail.
+    /// Delete actors with their variables, alarms and failed messages. Their pending messages fail.
     Rm(RemoveActorsArgs),
     /// Move actors to the current version of their function, through its save and load hooks.
     Upgrade(UpgradeActorsArgs),
@@ -135,9 +135,9 @@ pub fn run(globals: &GlobalArgs, args: &ActorsArgs) -> CliResult<()> {
 fn remove(globals: &GlobalArgs, client: &ClusterClient, args: &RemoveActorsArgs) -> CliResult<()> {
     let function = &args.function.key(client)?;
     let delete = |key: &str| {
-        let count = client.delete_actor(function, key)?.dead_letters;
+        let count = client.delete_actor(function, key)?.failed_messages;
         if count > 0 {
-            let discarded = counted(count, "dead letter");
+            let discarded = counted(count, "failed message");
             out::note(format_args!("faasm: warning: {key:?} was deleted with {discarded}"));
         }
         Ok(true)
