@@ -167,8 +167,6 @@ pub enum ActivationEffect {
     Write(ActorWrite),
     /// Reads the records, and restores an instance from the image records among them, if any.
     Start(ActorHeader),
-    /// Shortens the run-time limit for the hooks of the start in flight.
-    HurryStart,
     /// Follows a failed start. The activation continues without an instance.
     ReadJournal,
     /// Obtains the output of the save hook. The stored actor is up to date, and no turn runs.

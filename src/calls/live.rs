@@ -324,7 +324,6 @@ impl LiveCall {
     pub(super) fn expiry_reason(&self, now: Instant) -> Option<TerminationReason> {
         let limit = Duration::from_millis(self.spec.entry.limits.run_ms);
         if let Some(activation) = self.spec.role.activation() {
-            let limit = activation.run_limit(limit);
             let is_exempt = self.control.is_exempt_from_run_limit(limit);
             let limit = if is_exempt { Duration::MAX } else { limit };
             let reason = activation.expire(now, limit, &self.control.platform_waits);

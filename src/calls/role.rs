@@ -137,8 +137,6 @@ pub trait ActorPort: Send + Sync {
 pub trait ActivationCall: Send + Sync {
     fn actor(&self) -> &ActorId;
     fn host(self: Arc<Self>) -> SharedActivationHost;
-    /// The limit that applies now, given that of its function.
-    fn run_limit(&self, limit: Duration) -> Duration;
     /// The reason for which the caller must abort it. `run_limit` applies to each message and hook.
     fn expire(
         &self,

@@ -33,15 +33,6 @@ impl Activation {
             && envelope.kind != MessageKind::Tombstone
     }
 
-    /// A wake hook that hangs must not keep maintenance waiting for the whole run-time limit.
-    pub(super) fn hurry_start_if_needed(&mut self, step: &mut Step) {
-        let is_starting = matches!(self.operation, Some(PendingOperation::Start));
-        if is_starting && !self.maintainers.is_empty() && !self.is_start_hurried {
-            self.is_start_hurried = true;
-            self.emit(ActivationEffect::HurryStart, step);
-        }
-    }
-
     /// Releases the header of an activation without an instance, once it has nothing to do.
     pub(super) fn end_maintenance_if_done(&mut self, step: &mut Step) {
         let is_done = self.mailbox.is_empty() && self.used_ms + MAINTENANCE_WAIT_MS <= step.now_ms;

@@ -103,7 +103,6 @@ pub(crate) struct Activation {
     openers: BTreeMap<NodeId, u64>,
     /// Those of these nodes that have a message for which no instance is needed.
     maintainers: BTreeSet<NodeId>,
-    is_start_hurried: bool,
     /// Whether its instance has failed to start, so that it serves only such messages.
     is_without_instance: bool,
     /// Why its instance could not start for now, which those nodes are told.
@@ -166,7 +165,6 @@ impl Activation {
             is_owner: false,
             openers: BTreeMap::new(),
             maintainers: BTreeSet::new(),
-            is_start_hurried: false,
             is_without_instance: false,
             start_obstacle: None,
             first_opener: None,
@@ -235,10 +233,7 @@ impl Activation {
         match self.phase {
             Phase::Stopped => {}
             _ if !self.is_owner => self.read_header(step),
-            Phase::Claiming => {
-                self.start(step);
-                self.hurry_start_if_needed(step);
-            }
+            Phase::Claiming => self.start(step),
             Phase::Serving => {
                 self.announce(step);
                 self.handle_without_instance(step);

@@ -24,9 +24,6 @@ use super::view::ShellView;
 use crate::message::POST_OVERHEAD;
 use crate::{ActivationEvent, ActorPost, ActorReply, TurnChanges};
 
-/// The hooks of a start get this long while maintenance waits, which can proceed without them.
-const HURRIED_START_LIMIT: Duration = Duration::from_secs(20);
-
 impl ActivationHost for ActorInstance {
     fn start(&self, waker: Waker) -> ActivationStart {
         self.waker.get_or_init(|| waker);
@@ -158,11 +155,6 @@ impl ActivationCall for ActorInstance {
 
     fn host(self: Arc<Self>) -> SharedActivationHost {
         self
-    }
-
-    fn run_limit(&self, limit: Duration) -> Duration {
-        let state = self.state.lock();
-        if state.is_hurried && !state.is_ready { limit.min(HURRIED_START_LIMIT) } else { limit }
     }
 
     fn expire(

@@ -48,8 +48,6 @@ pub(super) struct InstanceExchange {
     /// The number of its function version.
     pub version: u64,
     pub is_ready: bool,
-    /// Whether maintenance is waiting for its start.
-    pub is_hurried: bool,
     pub is_stopped: bool,
     /// Whether its call has completed, and the state machine knows that.
     pub has_ended: bool,

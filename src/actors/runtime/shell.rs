@@ -219,10 +219,6 @@ impl ActorShell {
             ActivationEffect::Read(_) => request(StoreOperation::Read),
             ActivationEffect::Write(write) => request(StoreOperation::Write(Box::new(write))),
             ActivationEffect::Start(_) => request(StoreOperation::Start),
-            ActivationEffect::HurryStart => {
-                instance.state.lock().is_hurried = true;
-                return None;
-            }
             ActivationEffect::ReadJournal => request(StoreOperation::ReadJournal),
             ActivationEffect::Export => request(StoreOperation::Export),
             ActivationEffect::Spill(outputs) => DeferredEffect::Spill(instance, outputs),

@@ -118,7 +118,6 @@ impl World {
             }
             ActivationEffect::Stop(_) => _ = self.shells.remove(&id).expect("stopped twice"),
             ActivationEffect::Notify
-            | ActivationEffect::HurryStart
             | ActivationEffect::Cancel(_)
             | ActivationEffect::Committed => {}
         }
