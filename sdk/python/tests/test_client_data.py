@@ -20,7 +20,7 @@ import faasm
 from faasm import errors, files, state
 from faasm._driver import connect
 from faasm._http.blocking import Download
-from faasm._tasks.sessions import Session
+from faasm._tasks.session.sessions import Session
 
 cluster = Cluster()
 setUpModule, tearDownModule = cluster.start, cluster.stop

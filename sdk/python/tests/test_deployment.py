@@ -10,9 +10,9 @@ from unittest import mock
 import support  # noqa: F401
 
 from faasm._http import binary
-from faasm._tasks.distributions import Distribution, choose_requirements
+from faasm._tasks.deployment.distributions import Distribution, choose_requirements
 from faasm._tasks.errors import DeploymentError
-from faasm._tasks.modules import Modules
+from faasm._tasks.deployment.modules import Modules
 
 
 class Deployment(unittest.TestCase):

@@ -31,9 +31,9 @@ USER_SETTINGS = "../user/uv/uv.toml"
 DRIVER = """
     import sys
     from pathlib import Path
-    from faasm._tasks.modules import Modules
+    from faasm._tasks.deployment.modules import Modules
     from faasm._tasks.options import parse_variant
-    from faasm._tasks.project import Project
+    from faasm._tasks.deployment.project import Project
     variant = parse_variant({"requirements": sys.argv[2:]})
     project = Project(Modules.resolve(["a"]), False, [], parse_variant({}), [variant])
     project.write(Path(sys.argv[1]), variant, True, None)

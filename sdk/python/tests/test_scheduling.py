@@ -6,12 +6,12 @@ from unittest import mock
 
 import support  # noqa: F401 - Selects this checkout.
 
-from faasm._tasks.admission import Admission, Limits
-from faasm._tasks.channel import ChannelReader, ChannelWriter
+from faasm._tasks.submission.admission import Admission, Limits
+from faasm._tasks.submission.channel import ChannelReader, ChannelWriter
 from faasm._tasks.options import Options
-from faasm._tasks.runner import Batch, label_of
-from faasm._tasks.spool import Spool
-from faasm._tasks.task import Task
+from faasm._tasks.submission.runner import Batch, label_of
+from faasm._tasks.session.spool import Spool
+from faasm._tasks.submission.task import Task
 from faasm.errors import LimitExceededError, NodeLostError, NotFoundError
 
 
@@ -109,7 +109,7 @@ class Timeouts(unittest.TestCase):
 
 
 class Copies(unittest.TestCase):
-    @mock.patch("faasm._tasks.spool.MAX_BYTES", 8)
+    @mock.patch("faasm._tasks.session.spool.MAX_BYTES", 8)
     def test_they_are_bounded_and_freed(self):
         spool = Spool()
         copies = [spool.write(3, [b"a", b"bc"]), spool.write(4, [b"defg"])]

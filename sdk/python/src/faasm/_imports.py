@@ -1,7 +1,7 @@
 """Records the source of each of the user's modules, and its variables at the end of its import.
 
 Tasks import the recorded source, whatever happens to the file. They also receive the variables that
-differ from the record; see `_tasks.variables`. This module is loaded with the package, so it imports
+differ from the record; see `_tasks.inheritance.variables`. This module is loaded with the package, so it imports
 only what a bare interpreter has.
 """
 

@@ -33,7 +33,8 @@ class Backend:
     """Serves as both the backend and the target of a runner."""
 
     def connect(self, python):
-        from faasm._tasks import current, runner
+        from faasm._tasks import current
+        from faasm._tasks.submission import runner
 
         self.worker = subprocess.Popen([python, __file__], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         _session.current = self
@@ -53,7 +54,7 @@ class Backend:
         events.on_done(types.SimpleNamespace(output=pickle.load(self.worker.stdout), result=0))
 
     def limits(self):
-        from faasm._tasks.admission import Limits
+        from faasm._tasks.submission.admission import Limits
 
         return Limits(cores=1, early_tasks=0, early_bytes=0)
 

@@ -11,7 +11,7 @@ from unittest import mock
 
 import faasm
 from faasm import errors
-from faasm._tasks import waits
+from faasm._tasks.submission import waits
 from faasm._tasks.current import runner
 
 PATIENCE = 60
@@ -100,7 +100,7 @@ class Reservations(unittest.TestCase):
 
         key, pending = uuid.uuid4().hex, start(1, 1)
         self.addCleanup(cancel, pending)
-        limit = mock.patch.multiple("faasm._tasks.deployer", _MIN_EARLY=1, _EARLY_PER_CORE=0)
+        limit = mock.patch.multiple("faasm._tasks.deployment.deployer", _MIN_EARLY=1, _EARLY_PER_CORE=0)
         with limit, mock.patch.object(waits, "_MEMORY_SHARE", 1):
             faasm.get([call.remote(meet, key, pending) for _ in range(4)], timeout=PATIENCE)
 

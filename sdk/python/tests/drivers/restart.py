@@ -6,7 +6,7 @@ import time
 import unittest
 
 import faasm
-from faasm._tasks import copies
+from faasm._tasks.session import copies
 from faasm._tasks.current import runner
 
 PATIENCE = 60

@@ -10,7 +10,7 @@ Each driver has its own function for each variant of its classes, and each insta
   new code. `delegation` passes a call with its own upload options to a task.
 - Incomplete futures: `early_calls` has those inside arguments, and `late_results` those inside results.
 
-`_tasks.console` brings what actors print to the driver, and `_tasks.actor_cleanup` deletes them with its session.
+`_tasks.printing.console` brings what actors print to the driver, and `_tasks.session.actor_cleanup` deletes them with its session.
 """
 
 from .classes import ActorClass, get_actor, kill

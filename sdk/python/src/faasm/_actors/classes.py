@@ -14,12 +14,12 @@ from .._future import Future
 from .._retry import retrying
 from .._session import INSIDE
 from .._tasks import actors as emulation
-from .._tasks.actor_cleanup import actor_function, new_key, spec_key
-from .._tasks.channel import delete_value
 from .._tasks.current import runner
-from .._tasks.dependencies import packages_of
 from .._tasks.options import Variant, variant_id
-from .._tasks.task import Task
+from .._tasks.serialization.dependencies import packages_of
+from .._tasks.session.actor_cleanup import actor_function, new_key, spec_key
+from .._tasks.submission.channel import delete_value
+from .._tasks.submission.task import Task
 from ..errors import InvalidArgumentError, NodeLostError, NotSupportedError, TryAgainError, UnavailableError
 from . import names
 from .context import current_namespace

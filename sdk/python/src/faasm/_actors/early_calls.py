@@ -1,4 +1,4 @@
-"""Lets a driver's call start before the futures inside its arguments have completed, as `_tasks.promises` does.
+"""Lets a driver's call start before the futures inside its arguments have completed, as `_tasks.submission.promises` does.
 
 The actor may keep those futures, so their channel outlives the call. Only a driver promises, and only to actors that end
 with it, because an actor could not tell that any other caller has died.
@@ -11,13 +11,13 @@ import types
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from .._tasks.loaded_code import walk
-from .._tasks.promises import Outbox
+from .._tasks.serialization.loaded_code import walk
+from .._tasks.submission.promises import Outbox
 
 if TYPE_CHECKING:
     from .._future import Future
-    from .._tasks.encoder import PendingValue
-    from .._tasks.runner import Runner
+    from .._tasks.serialization.encoder import PendingValue
+    from .._tasks.submission.runner import Runner
 
 # A method that waits for a task would keep that task from calling the actor, which programs of release 0.3 rely on.
 WAITING_NAMES = frozenset({"get", "result", "exception", "as_completed"})

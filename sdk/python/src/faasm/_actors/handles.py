@@ -10,11 +10,11 @@ from typing import Any, Generic, TypeVar
 from .. import _session
 from .._future import Future
 from .._tasks import classes, current
-from .._tasks.actor_cleanup import session_of
-from .._tasks.encoder import SCALARS
 from .._tasks.generator import ObjectRefGenerator
 from .._tasks.options import Variant
 from .._tasks.refs import ObjectRef, split
+from .._tasks.serialization.encoder import SCALARS
+from .._tasks.session.actor_cleanup import session_of
 from .._tasks.streams import StreamReader
 from ..errors import InvalidArgumentError
 from .delegation import delegate_for

@@ -18,7 +18,7 @@ from .._future import Future
 
 if TYPE_CHECKING:
     from .._call import OnDone
-    from .._tasks.encoder import Encoder
+    from .._tasks.serialization.encoder import Encoder
     from .._tasks.values import Serialized
 
 # Beyond this many tickets, a method waits for its futures.

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Any
 from .._call import ActorTarget, CallOptions, CallResult
 from .._future import Future, weak_callback
 from .._session import INSIDE
-from .._tasks.actor_cleanup import is_detached, session_of
-from .._tasks.dependencies import packages_of
 from .._tasks.options import MAX_SECONDS, Variant
-from .._tasks.output import LogPrinter
+from .._tasks.printing.output import LogPrinter
 from .._tasks.refs import ObjectRef
+from .._tasks.serialization.dependencies import packages_of
+from .._tasks.session.actor_cleanup import is_detached, session_of
 from ..errors import (
     NotFoundError,
 )
@@ -27,7 +27,7 @@ from .method_call import MethodCall
 from .protocol import CREATE, READY, RESTART, ActorInfo, Message
 
 if TYPE_CHECKING:
-    from .._tasks.runner import Runner
+    from .._tasks.submission.runner import Runner
     from .staleness import SentVariables
 
 # A function that never waits still collects its replies, of which the host keeps a limited number.

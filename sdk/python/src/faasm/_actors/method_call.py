@@ -13,10 +13,10 @@ from .._fingerprint import ATOMS
 from .._future import Future
 from .._session import INSIDE
 from .._tasks import classes, values
-from .._tasks.actor_cleanup import session_of
-from .._tasks.dependencies import packages_of
 from .._tasks.refs import ObjectRef
-from .._tasks.task import load_result
+from .._tasks.serialization.dependencies import packages_of
+from .._tasks.session.actor_cleanup import session_of
+from .._tasks.submission.task import load_result
 from ..errors import (
     CallFailedError,
     LimitExceededError,
@@ -32,7 +32,7 @@ from .protocol import COLLECT, CREATE, READY, RESTART, SETTLE, Late, Message, Re
 
 if TYPE_CHECKING:
     from .._backend import RunningCall
-    from .._tasks.encoder import Encoder, PendingValue
+    from .._tasks.serialization.encoder import Encoder, PendingValue
     from .._tasks.store import Stored
     from .._tasks.streams import StreamReader
     from .mailbox import Mailbox

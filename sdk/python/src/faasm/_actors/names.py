@@ -7,8 +7,8 @@ import pickle
 from typing import TYPE_CHECKING
 
 from .._retry import retrying
-from .._tasks.actor_cleanup import NAME_MARKER, NAMES, actor_of_name, is_detached, session_of
-from .._tasks.channel import read_value
+from .._tasks.session.actor_cleanup import NAME_MARKER, NAMES, actor_of_name, is_detached, session_of
+from .._tasks.submission.channel import read_value
 
 if TYPE_CHECKING:
     from .._backend import Backend

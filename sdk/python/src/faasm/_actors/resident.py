@@ -24,15 +24,16 @@ from .._fingerprint import ATOMS
 from .._future import poll_interval
 from .._retry import retrying
 from .._runtime import turns
-from .._tasks import classes, current, output, store, values, worker
-from .._tasks.actor_cleanup import spec_key
-from .._tasks.channel import delete_value
-from .._tasks.console import ConsoleWriter
-from .._tasks.encoder import SCALARS, Encoder
+from .._tasks import classes, current, store, values, worker
 from .._tasks.errors import RemoteError
 from .._tasks.options import exception_types
-from .._tasks.promises import Inbox
+from .._tasks.printing import output
+from .._tasks.printing.console import ConsoleWriter
+from .._tasks.serialization.encoder import SCALARS, Encoder
+from .._tasks.session.actor_cleanup import spec_key
 from .._tasks.streams import StreamWriter
+from .._tasks.submission.channel import delete_value
+from .._tasks.submission.promises import Inbox
 from ..errors import FaasmError, TryAgainError, UnavailableError
 from . import context, delegation, names, own_modules, saving
 from .alarms import Alarms

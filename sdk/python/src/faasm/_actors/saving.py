@@ -9,8 +9,8 @@ import pickle
 from typing import IO, Any
 
 from .._tasks import current
-from .._tasks.encoder import DefinitionPickler
-from .._tasks.source import CodeTable
+from .._tasks.serialization.encoder import DefinitionPickler
+from .._tasks.serialization.source import CodeTable
 from .._tasks.store import Stored
 from .._tasks.values import Definition
 from ..errors import NodeLostError

@@ -19,9 +19,9 @@ from .. import _session
 from .._retry import retrying
 from .._runtime import turns
 from .._tasks import classes, values, worker
-from .._tasks.actor_cleanup import spec_key
-from .._tasks.channel import delete_value, read_value
 from .._tasks.errors import SerializationError
+from .._tasks.session.actor_cleanup import spec_key
+from .._tasks.submission.channel import delete_value, read_value
 from . import context, own_modules, saving
 from .errors import ActorDiedError, ActorExit
 from .protocol import CREATE, READY, Message, Spec

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 from .._tasks.errors import SerializationError
 
 if TYPE_CHECKING:
-    from .._tasks.runner import Runner
-    from .._tasks.task import Task
+    from .._tasks.submission.runner import Runner
+    from .._tasks.submission.task import Task
 
 # Beyond this many calls, the comparisons take at most this share of the time.
 _CHECKED_CALLS, _TIME_SHARE = 4, 0.005

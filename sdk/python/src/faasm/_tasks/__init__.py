@@ -2,28 +2,21 @@
 
 `remote_function`, `mapping`, `executor`, `refs` and `generator` are the public API. A task takes these steps:
 
-1. `runner.Runner.submit` builds a `protocol.Request`; `current` has the runner of this process.
-2. `encoder` serializes the function and the arguments into `values`, and collects their `dependencies`.
-3. A `target` provides a deployment with those. On a driver that is `deployer`, which uploads a `project`.
-4. `variables` adds the `overrides` for the module variables that the driver has changed, and `environment` does
+1. The runner of this process, which is in `current`, builds a `protocol.Request`.
+2. `serialization` turns the function and the arguments into `values`. `functions` and `classes` send code by value,
+   `reducers` pickles standard objects, and `store` keeps large values in the cluster, for the driver's `session`.
+3. `deployment` provides a function with the modules that they need.
+4. `inheritance` adds the `overrides` for the module variables that the driver has changed, and `environment` does
    the same for `os.environ`.
-5. Once its arguments are ready and `admission` allows it, `task.Task.start` calls the deployment with the request.
+5. `submission` calls the function with the request.
 6. In the cluster, `worker.main` adopts the driver's context, calls the function, and returns a `protocol.Reply`.
-7. `task.Task.on_done` retries the task, or completes its `refs.ObjectRef`.
+   `streams` sends the items of a generator, and `printing` its output. `protocol_v1` serves the client of release 0.3.
+7. `submission` retries the task, or completes its `refs.ObjectRef`.
 
-The other modules serve one step each:
+Pickles name the modules in this directory, and a driver, its tasks and a stored actor may have different releases of
+this package. These modules therefore never move. No pickle names a module of a subpackage.
 
-- Step 2: `functions`, `classes`, `source`, `loaded_code` and `captures` send code by value; `reducers` pickles
-  standard objects, and `store` keeps large values in the cluster. `copies`, `spool` and `recovery` let those
-  outlive it.
-- Step 3: `modules` and `distributions` find what tasks import, and `sessions` deletes unused deployments.
-- Step 4: `module_syntax` and `process_inputs` find what an import has computed from other values.
-- Step 5: `waits` warns about a task that cannot start.
-- Step 6: `promises` and `streams` send outcomes to a running task, and its items back, through a `channel`.
-  `output` forwards what a task prints, `log_files` keeps it from truncating a shared log, and
-  `protocol_v1` serves the client of release 0.3.
-
-`faasm._actors` builds on this package, which has `actor_cleanup` and `console` for it. `actors` is its fallback.
+`faasm._actors` builds on this package, and `actors` is its fallback.
 """
 
 from .current import put

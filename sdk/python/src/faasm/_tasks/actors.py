@@ -19,9 +19,9 @@ from typing import Any
 from ..errors import NotFoundError, NotSupportedError
 from . import classes, values
 from .current import runner
-from .encoder import Encoder
 from .options import Options, Variant
 from .refs import ObjectRef, split
+from .serialization.encoder import Encoder
 
 # An object in the state survives the loss of a node, so it never needs a restart.
 _IGNORED_OPTIONS = ("max_restarts", "max_pending_calls")

@@ -17,7 +17,7 @@ import typing
 import weakref
 from typing import Any
 
-from .source import find_source
+from .serialization.source import find_source
 
 _GENERATING_MODULES = ("collections", "enum", "typing", "typing_extensions")
 _INTERNAL_ATTRIBUTES = {

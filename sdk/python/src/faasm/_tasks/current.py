@@ -7,12 +7,12 @@ import threading
 from typing import Any, TypeVar
 
 from .. import _session
+from .deployment.target import NestedTarget
 from .protocol import Context, Deployment
 from .refs import ObjectRef
-from .runner import Runner
-from .target import NestedTarget
+from .submission.runner import Runner
+from .submission.waits import DriverWatch, FunctionWatch
 from .values import ValueRef
-from .waits import DriverWatch, FunctionWatch
 
 T = TypeVar("T")
 
@@ -48,8 +48,8 @@ def _nested_runner(backend: Any) -> Runner:
 def _driver_runner(backend: Any) -> Runner:
     from .._driver import _driver
     from .._driver_files.server import FileServer
-    from .copies import Copies
-    from .deployer import Deployer
+    from .deployment.deployer import Deployer
+    from .session.copies import Copies
 
     file_server = FileServer(backend) if _driver.is_temporary else None
     deployer = Deployer(backend, file_server)

@@ -15,7 +15,7 @@ from .current import runner
 from .options import Options
 from .refs import ObjectRef, interrupt
 from .remote_function import RemoteFunction
-from .runner import Batch, label_of
+from .submission.runner import Batch, label_of
 
 T = TypeVar("T")
 Gate = concurrent.futures.Future[None]

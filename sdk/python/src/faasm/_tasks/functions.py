@@ -12,13 +12,13 @@ from types import CellType, CodeType, FunctionType, ModuleType
 from typing import Any
 
 from .._session import INSIDE
-from .captures import Captures
 from .classes import annotations_of
-from .dependencies import THREADS, Dependencies
-from .loaded_code import walk
 from .options import Variant
 from .reducers import Reduction
-from .source import Source, find_source, missing_source
+from .serialization.captures import Captures
+from .serialization.dependencies import THREADS, Dependencies
+from .serialization.loaded_code import walk
+from .serialization.source import Source, find_source, missing_source
 
 _THREAD_NAMES = frozenset({"Thread", "ThreadPool", "ThreadPoolExecutor", "run_in_executor", "to_thread"})
 

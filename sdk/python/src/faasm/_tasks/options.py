@@ -16,7 +16,7 @@ from .._call import CallOptions
 from .._scheduling import Scheduling, parse_cpus, parse_size
 from .._session import INSIDE
 from ..errors import InvalidArgumentError, NotSupportedError
-from .admission import Limits
+from .submission.admission import Limits
 
 # The longest deadline that a cluster allows. Tasks have no other limit by default.
 MAX_SECONDS = 86_400

@@ -14,7 +14,7 @@ from ..errors import InvalidArgumentError, TimedOutError
 
 if TYPE_CHECKING:
     from .._backend import Backend
-    from .dependencies import Dependencies
+    from .serialization.dependencies import Dependencies
 
 T = TypeVar("T")
 F = TypeVar("F", bound=Future[Any])

@@ -9,14 +9,14 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Siz
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, overload
 
 from .._session import INSIDE
-from . import progress as bars
 from .current import runner
-from .dependencies import declared_variants
-from .mapping import MapOptions, start_map
 from .options import RAY_DEFAULTS, Options, Variant
+from .printing import progress as bars
 from .refs import ObjectRef, split
-from .runner import Batch
-from .source import lines_of
+from .serialization.dependencies import declared_variants
+from .serialization.source import lines_of
+from .submission.mapping import MapOptions, start_map
+from .submission.runner import Batch
 
 if TYPE_CHECKING:
     from .._actors import ActorClass

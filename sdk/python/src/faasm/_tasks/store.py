@@ -24,12 +24,12 @@ from .. import _session
 from .._objects import MAX_RELEASED, object_size
 from .._retry import retrying
 from ..errors import FaasmError, NodeLostError, NotFoundError, QuotaExceededError
-from . import recovery
+from .session import recovery
 
 if TYPE_CHECKING:
     from .._backend import Backend
     from .._call import Bytes
-    from .spool import Copy, Spool
+    from .session.spool import Copy, Spool
 
 PREFIX = "faasm.tasks/"
 # Smaller values cost less inside each call than the round trip to store them does.

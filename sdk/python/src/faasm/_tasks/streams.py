@@ -19,10 +19,10 @@ from typing import TYPE_CHECKING, Any
 from .._future import poll_until
 from .._retry import retrying
 from . import values
-from .channel import ChannelReader, ChannelWriter, delete_value, read_value
+from .submission.channel import ChannelReader, ChannelWriter, delete_value, read_value
 
 if TYPE_CHECKING:
-    from .encoder import Encoder
+    from .serialization.encoder import Encoder
     from .store import Store
 
 # The caller wants all items as a list, so the remaining ones go into the reply.

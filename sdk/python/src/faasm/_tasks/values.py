@@ -16,13 +16,13 @@ from ..errors import InvalidArgumentError
 from . import classes
 from .errors import RemoteError, RemoteTraceback, SerializationError
 from .refs import ObjectRef, SerializedResult
-from .source import CodeTable
+from .serialization.source import CodeTable
 from .store import Stored, largest_object
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from .dependencies import Dependencies
+    from .serialization.dependencies import Dependencies
 
 T = TypeVar("T")
 # A number, a string or None stands for itself. A list has the results of a task with several.

@@ -15,13 +15,16 @@ from collections.abc import AsyncIterator, Iterator
 from typing import TYPE_CHECKING, Any, cast
 
 from .. import _session
-from . import classes, current, environment, log_files, output, protocol_v1, recovery, values
-from .dependencies import COMMON_MODULES
-from .encoder import SCALARS, Definitions, Encoder
+from . import classes, current, environment, protocol_v1, values
+from .inheritance import log_files
 from .overrides import Override
-from .promises import Inbox
+from .printing import output
 from .protocol import Context, Reply, Request
+from .serialization.dependencies import COMMON_MODULES
+from .serialization.encoder import SCALARS, Definitions, Encoder
+from .session import recovery
 from .streams import StreamWriter
+from .submission.promises import Inbox
 
 if TYPE_CHECKING:
     from .._driver_files.client import FileClient

@@ -9,8 +9,8 @@ from typing import Any
 from .._actors import ActorClass, kill
 from .._future import Future
 from .._tasks.current import runner
-from .._tasks.dependencies import declared_variants
 from .._tasks.refs import ObjectRef, wait
+from .._tasks.serialization.dependencies import declared_variants
 from .._tasks.values import ValueRef
 
 # The actor never loads an item, so it needs none of the item's modules. The list keeps the future from being replaced.

@@ -1,6 +1,6 @@
 """Compares an installed package with the driver's, since no installer records the index that a package came from.
 
-The client describes the driver's package in a comment among the requirements; see `faasm/_tasks/distributions.py`.
+The client describes the driver's package in a comment among the requirements; see `faasm/_tasks/deployment/distributions.py`.
 """
 
 import base64

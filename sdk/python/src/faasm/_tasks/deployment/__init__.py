@@ -1,0 +1,5 @@
+"""Provides the functions that run tasks.
+
+`target` is the interface, and its implementation inside a function. On a driver, `deployer` uploads a `project`.
+`modules`, `distributions` and `own_extensions` find what that contains, and `indexes` where its packages come from.
+"""

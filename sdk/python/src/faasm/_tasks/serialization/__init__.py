@@ -1,0 +1,5 @@
+"""Serializes values into the types of `_tasks.values`.
+
+`encoder` pickles them, and collects their `dependencies`. `source` and `loaded_code` find the text of a function, and
+`captures` detects changes to its variables.
+"""
