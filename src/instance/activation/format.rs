@@ -7,14 +7,18 @@
 //! An empty mask discards the page. A checkpoint patches the function's snapshot, or zeros if it has
 //! none, and supersedes all earlier records.
 //!
+//! A first record has version 2 if its metadata ends with [`HeldResources`], and otherwise version 1.
+//!
 //! All numbers are little-endian, and a list starts with a `u32` count.
 
 use bytes::{Buf, BufMut, Bytes, TryGetError};
 
+use super::held::HeldResources;
 use crate::image::{DamagedImage, InstanceMetadata, decode_list};
 use crate::memory::image::{IMAGE_PAGE, ImagePage};
 
 const VERSION: u8 = 1;
+const VERSION_WITH_RESOURCES: u8 = 2;
 const KIND_CHECKPOINT: u8 = 0;
 const KIND_SAVED: u8 = 1;
 const KIND_DELTA: u8 = 2;
@@ -57,6 +61,7 @@ pub struct ActorMetadata {
     pub descriptors: Vec<(u32, bool)>,
     /// A delta has none unless it has changed.
     pub alarm_input: Option<Bytes>,
+    pub held: HeldResources,
 }
 
 impl ActorMetadata {
@@ -72,9 +77,12 @@ impl ActorMetadata {
             bytes.put_u32_le(input.len() as u32);
             bytes.put_slice(input);
         }
+        if !self.held.is_empty() {
+            self.held.encode(bytes);
+        }
     }
 
-    fn decode(bytes: &mut Bytes) -> Result<Self, StateFormatError> {
+    fn decode(bytes: &mut Bytes, version: u8) -> Result<Self, StateFormatError> {
         Ok(Self {
             instance: InstanceMetadata::decode(bytes)?,
             descriptors: decode_list(bytes, |it| {
@@ -83,6 +91,10 @@ impl ActorMetadata {
             alarm_input: match bytes.try_get_u8()? {
                 0 => None,
                 _ => Some(decode_list(bytes, Bytes::try_get_u8)?.into()),
+            },
+            held: match version {
+                VERSION => HeldResources::default(),
+                _ => HeldResources::decode(bytes)?,
             },
         })
     }
@@ -100,7 +112,8 @@ pub struct StateEncoder {
 
 impl StateEncoder {
     fn new(kind: u8, metadata: &ActorMetadata) -> Self {
-        let mut current = vec![VERSION, kind];
+        let version = if metadata.held.is_empty() { VERSION } else { VERSION_WITH_RESOURCES };
+        let mut current = vec![version, kind];
         metadata.encode(&mut current);
         Self { records: Vec::new(), current }
     }
@@ -197,21 +210,24 @@ impl DecodedState {
     pub fn decode(records: Vec<Bytes>) -> Result<Option<Self>, StateFormatError> {
         let mut state: Option<Self> = None;
         for mut record in records {
-            match (record.try_get_u8()?, record.try_get_u8()?, &mut state) {
-                (VERSION, kind @ (KIND_CHECKPOINT | KIND_SAVED), _) => {
-                    let metadata = ActorMetadata::decode(&mut record)?;
+            let version = record.try_get_u8()?;
+            if !matches!(version, VERSION | VERSION_WITH_RESOURCES) {
+                return Err(StateFormatError::Version(version));
+            }
+            match (record.try_get_u8()?, &mut state) {
+                (kind @ (KIND_CHECKPOINT | KIND_SAVED), _) => {
+                    let metadata = ActorMetadata::decode(&mut record, version)?;
                     state =
                         Some(Self { metadata, is_saved: kind == KIND_SAVED, bodies: vec![record] });
                 }
-                (VERSION, KIND_DELTA, Some(state)) if !state.is_saved => {
-                    let mut next = ActorMetadata::decode(&mut record)?;
+                (KIND_DELTA, Some(state)) if !state.is_saved => {
+                    let mut next = ActorMetadata::decode(&mut record, version)?;
                     next.alarm_input = next.alarm_input.or(state.metadata.alarm_input.take());
                     state.metadata = next;
                     state.bodies.push(record);
                 }
-                (VERSION, KIND_CONTINUED, Some(state)) => state.bodies.push(record),
-                (VERSION, ..) => return Err(StateFormatError::Damaged),
-                (other, ..) => return Err(StateFormatError::Version(other)),
+                (KIND_CONTINUED, Some(state)) => state.bodies.push(record),
+                _ => return Err(StateFormatError::Damaged),
             }
         }
         Ok(state)
@@ -286,6 +302,7 @@ mod tests {
             instance,
             descriptors: vec![(8, true)],
             alarm_input: Some("alarm".into()),
+            held: HeldResources::default(),
         };
         let (mut encoder, mut page) = (StateEncoder::image(&metadata, true), ZERO_PAGE);
         (page[70], page[4095]) = (9, 10);

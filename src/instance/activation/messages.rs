@@ -7,6 +7,7 @@ use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 
 use super::interface::{ActivationStart, SharedActivationHost, TurnMessage, TurnReply};
+use super::reopen::ResourceHistory;
 use super::signal::ActivationSignal;
 use crate::host::waits::block_state;
 use crate::host::wasi::descriptors::OpenFile;
@@ -32,6 +33,7 @@ pub struct ActivationState {
     pub open: BTreeMap<i32, TurnMessage>,
     /// The reply of a durable turn that may still fail.
     pub(super) held_reply: Option<TurnReply>,
+    pub(super) history: ResourceHistory,
     last_handle: i32,
 }
 
@@ -54,6 +56,7 @@ impl ActivationState {
             is_alarm_changed: false,
             open: BTreeMap::new(),
             held_reply: None,
+            history: ResourceHistory::default(),
             last_handle: 0,
         };
         (state, records)

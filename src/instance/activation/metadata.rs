@@ -5,12 +5,15 @@ use std::ops::Range;
 use wasmtime::{Instance, Result, Store};
 
 use super::format::{ActorMetadata, StateFormatError};
+use super::held::HeldResources;
+use super::reopen;
 use crate::InstanceState;
 use crate::host::wasi::descriptors::OpenFile;
 use crate::image::{InstanceGlobals, InstanceMetadata};
 use crate::memory::image::exclusive_memory;
 use crate::module::ReadyModule;
 use crate::snapshots::FunctionSnapshot;
+use crate::termination::abort_call;
 
 pub struct MetadataAccess {
     base: u64,
@@ -33,6 +36,7 @@ impl MetadataAccess {
             handle.close();
         }
         let (globals, size) = (self.globals.capture(store)?, exclusive_memory(store)?.len() as u64);
+        let held = reopen::capture(store.data_mut());
         let state = store.data();
         let added = state.wasi.table.iter().filter(|(fd, open)| !open.is_initial(*fd));
         Ok(ActorMetadata {
@@ -42,6 +46,7 @@ impl MetadataAccess {
             },
             descriptors: added.map(|(fd, open)| (fd, state.is_actor_signal(open))).collect(),
             alarm_input: state.activation.as_ref().map(|actor| actor.alarm_input.clone()),
+            held,
         })
     }
 
@@ -61,7 +66,7 @@ impl MetadataAccess {
             let open = if *is_signal { state.actor().signal.open() } else { OpenFile::stale() };
             state.wasi.table.replace(open, *fd).map_err(|_| StateFormatError::Damaged)?;
         }
-        Ok(())
+        Box::pin(reopen::restore(state, &metadata.held)).await.map_err(abort_call)
     }
 
     pub fn live_ranges(
@@ -80,6 +85,7 @@ pub fn capture_portable(state: &InstanceState) -> ActorMetadata {
         instance: InstanceMetadata::capture_portable(state),
         descriptors: Vec::new(),
         alarm_input: state.activation.as_ref().map(|actor| actor.alarm_input.clone()),
+        held: HeldResources::default(),
     }
 }
 

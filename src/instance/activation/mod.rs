@@ -11,6 +11,7 @@
 //! | `turns` | which exports the instance calls, and when |
 //! | `messages`, `signal` | the open messages, and waiting for more |
 //! | `metadata` | capturing and restoring everything except the contents of the memory |
+//! | `reopen`, `held` | its open files in the next activation, and what it loses |
 //! | `tracker`, `remap` | finding and restoring the changes to the memory |
 //! | `references` | which of its children's objects it can still use |
 //! | `commit_charge` | the memory of the records that wait for a commit |
@@ -18,11 +19,13 @@
 
 mod commit_charge;
 mod format;
+mod held;
 mod interface;
 mod messages;
 mod metadata;
 mod references;
 mod remap;
+pub(crate) mod reopen;
 mod saved;
 mod signal;
 mod tracker;

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 
 use super::format::{ActorMetadata, DecodedState, StateEncoder};
+use super::held::HeldResources;
 use crate::image::InstanceMetadata;
 use crate::memory::image::IMAGE_PAGE;
 
@@ -23,7 +24,12 @@ pub fn saved_records(previous: Vec<Bytes>, output: &[u8]) -> Result<Vec<Bytes>, 
         Some(DecodedState { metadata, .. }) => (metadata.instance, metadata.alarm_input),
         None => (InstanceMetadata::default(), None),
     };
-    let metadata = ActorMetadata { instance, descriptors: Vec::new(), alarm_input };
+    let metadata = ActorMetadata {
+        instance,
+        descriptors: Vec::new(),
+        alarm_input,
+        held: HeldResources::default(),
+    };
     let mut encoder = StateEncoder::saved(&metadata);
     output.chunks(IMAGE_PAGE).for_each(|part| encoder.add_output(part));
     Ok(encoder.finish())

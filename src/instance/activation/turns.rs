@@ -16,6 +16,7 @@ use wasmtime::{Func, Instance, Result, TypedFunc, WasmParams, WasmResults};
 
 use super::commit_charge::charge_until_committed;
 use super::format::{DecodedState, StateEncoder};
+use super::held::HeldResources;
 use super::interface::{ActorCommand, SharedActivationHost, TurnMessage};
 use super::messages::ActivationState;
 use super::metadata::{MetadataAccess, capture_portable, restore_portable};
@@ -192,6 +193,7 @@ impl TurnLoop<'_> {
         }
         let output = state.exchange_io(Bytes::new());
         state.actor().is_in_turn = false;
+        state.actor().history.losses = HeldResources::default();
         state.child_output = None;
         while let Some(open) = state.actor().open.keys().next().copied() {
             let (result, output) = match open == handle {

@@ -266,11 +266,7 @@ impl FileNamespace {
         }
     }
 
-    pub(super) fn open_file(
-        &self,
-        inode: InodeRef,
-        writes: bool,
-    ) -> Result<RegularFile, FileError> {
+    pub fn open_file(&self, inode: InodeRef, writes: bool) -> Result<RegularFile, FileError> {
         let (mount, number) = self.locate(inode)?;
         let cached = mount.open_file(number)?;
         let writer =

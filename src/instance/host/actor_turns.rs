@@ -11,7 +11,7 @@ use super::actors::report;
 use super::calls::{copy_out, return_code, saturating_i32};
 use super::wasi::poll::MAX_SLEEP;
 use super::{guest, imports, try_errno, waits};
-use crate::activation::{ActivationState, TurnMessage, TurnMustEnd};
+use crate::activation::{ActivationState, TurnMessage, TurnMustEnd, reopen};
 use crate::{Guest, InstanceState};
 
 /// The bits of `actor_message_flags`.
@@ -40,6 +40,14 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
         async "actor_receive"(ms: i64) -> i32 =>
             Ok(receive(&mut caller, ms).await.unwrap_or_else(Errno::code));
         sync "actor_fd"() -> i32 => Ok(descriptor(&mut caller).unwrap_or_else(Errno::code));
+        // Copies up to `len` bytes of a text that names what the actor has lost since its last turn.
+        async "actor_losses"(at: u32, len: u32) -> i32 => {
+            if let Err(error) = actor(&mut caller) {
+                return Ok(error.code());
+            }
+            let losses = reopen::take_losses(caller.data_mut());
+            copy_out(&mut caller, losses.as_bytes(), at, len).await
+        };
         sync "actor_alarm"(ms: i64, at: u32, len: u32) -> i32 =>
             return_code(set_alarm(&mut caller, ms, at, len));
     });

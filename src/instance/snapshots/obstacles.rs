@@ -99,7 +99,7 @@ pub fn has_resources(state: &mut InstanceState) -> bool {
         || !actor_obstacles(state).is_empty()
 }
 
-fn is_restorable(state: &InstanceState, fd: u32, open: &OpenFile) -> bool {
+pub fn is_restorable(state: &InstanceState, fd: u32, open: &OpenFile) -> bool {
     open.is_initial(fd) || open.is_stale || state.is_actor_signal(open)
 }
 
@@ -164,10 +164,14 @@ fn open_descriptors(state: &InstanceState) -> Vec<String> {
     found
 }
 
-fn describe(open: &OpenFile, namespace: Option<&FileNamespace>) -> String {
+pub fn describe(open: &OpenFile, namespace: Option<&FileNamespace>) -> String {
     match &open.kind {
         OpenFileKind::File(file) => {
-            let name = file.mount.with_tree(|tree| find_name(tree, file.cached.inode));
+            let name = file
+                .mount
+                .with_tree(|tree| find_name(tree, file.cached.inode, MAX_SEARCHED_ENTRIES));
+            let root = if matches!(file.inode, InodeRef::Tmp(_)) { "/tmp/" } else { "" };
+            let name = name.map(|name| format!("{root}{name}"));
             name.map_or_else(|| "a file".into(), |name| format!("the file {name:?}"))
         }
         OpenFileKind::Synthetic(InodeRef::Synthetic(entry), _) => {
@@ -190,14 +194,14 @@ fn describe(open: &OpenFile, namespace: Option<&FileNamespace>) -> String {
 }
 
 /// Returns a path of the file within its tree. Only directories record their parents.
-fn find_name(tree: &FileTree, file: Inode) -> Option<String> {
+pub fn find_name(tree: &FileTree, file: Inode, max_searched: usize) -> Option<String> {
     let (mut directories, mut searched) = (VecDeque::from([(ROOT, String::new())]), 0);
     while let Some((directory, path)) = directories.pop_front() {
         for (_, name, inode) in tree.directory(directory).ok()?.after(0) {
             searched += 1;
             if inode == file {
                 return Some(format!("{path}{name}"));
-            } else if searched > MAX_SEARCHED_ENTRIES {
+            } else if searched > max_searched {
                 return None;
             } else if tree.directory(inode).is_ok() {
                 directories.push_back((inode, format!("{path}{name}/")));
@@ -208,7 +212,7 @@ fn find_name(tree: &FileTree, file: Inode) -> Option<String> {
 }
 
 /// Returns the path of an entry in `/tmp`, which is empty at the start of every call.
-fn temporary_file(files: &InstanceFiles) -> Option<String> {
+pub fn temporary_file(files: &InstanceFiles) -> Option<String> {
     let InstanceFiles::Mounted(namespace) = files else { return None };
     let (tmp, root) = namespace.locate(InodeRef::Tmp(ROOT)).ok()?;
     tmp.with_tree(|tree| Some(format!("/tmp/{}", tree.directory(root).ok()?.after(0).next()?.1)))

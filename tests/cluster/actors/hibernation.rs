@@ -99,7 +99,7 @@ fn moves_keep_all_variables_and_a_lost_node_only_durable_ones() {
         });
         cluster.restart();
     }
-    assert_eq!(volatile.ask("write stale"), "error -1");
+    assert_eq!(volatile.ask("write again"), "5", "its file is open again");
     assert_eq!([volatile.ask("verify"), durable.ask("verify")], ["1 MiB"; 2]);
 
     // The alarm's turn cannot end before the crash, and no message wakes the actor afterwards.

@@ -85,17 +85,23 @@ fn invoke(cluster: &Processes, function: &str, key: &str, message: &str) -> [Str
 }
 
 #[test]
-fn the_cpu_time_continues_and_a_stale_stream_is_reported() {
+fn the_cpu_time_and_a_stream_continue_and_a_stale_stream_is_reported() {
     let cluster = &cluster_with_probes(1, "", &["durable"]);
     let run = |message| invoke(cluster, "durable", "libc", message);
     run("cpu 100; fopen journal; fputs a");
     run("trap");
     let [cpu_ms, log] = run("fputs b; cpu 0");
     assert!(cpu_ms.parse::<u32>().unwrap() >= 100, "{cpu_ms}");
+    let journal = || cluster.admin().request(1, "GET /v1/files/alice/journal", b"").text();
+    assert_eq!([log, journal()], ["", "ab"]);
+
+    assert!(cluster.admin().request(1, "PUT /v1/files/alice/journal", b"new ").status < 300);
+    run("trap");
+    let [_, log] = run("fputs lost");
     assert!(log.contains("failed to write the buffered output"), "{log}");
     assert_eq!(run("fopen journal"), ["1", ""]);
     run("fputs c");
-    assert_eq!(cluster.admin().request(1, "GET /v1/files/alice/journal", b"").text(), "ac");
+    assert_eq!(journal(), "new c");
 }
 
 #[test]

@@ -114,7 +114,12 @@ impl OpenFile {
         Arc::new(Self { kind, state: Mutex::new(state), is_stale: false })
     }
 
-    /// Stands for a file that an earlier activation of an actor had open. It keeps the descriptor
+    /// Continues an open file of an earlier activation of an actor.
+    pub fn restored(kind: OpenFileKind, state: OpenState) -> Arc<Self> {
+        Arc::new(Self { kind, state: Mutex::new(state), is_stale: false })
+    }
+
+    /// Stands for such a file that cannot be opened again. It keeps the descriptor
     /// from being reused, and can only be closed or replaced.
     pub fn stale() -> Arc<Self> {
         let kind = OpenFileKind::Device(DeviceFile::Null);

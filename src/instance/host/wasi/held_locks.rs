@@ -89,6 +89,11 @@ impl HeldLocks {
         self.claims.is_empty()
     }
 
+    /// Whether it holds or awaits a lock on this inode of any tree.
+    pub fn has_lock_on(&self, file: Inode) -> bool {
+        self.claims.iter().any(|claim| claim.target.file == file)
+    }
+
     /// The id of the owner, and the session of the locks that it has on the target.
     pub fn owner(
         &mut self,
