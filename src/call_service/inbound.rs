@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use faasm_calls::ReceivedStart;
 use faasm_calls::tree::{CancelScope, TreeEvent};
+use faasm_instance::InterruptScope;
 use faasm_net::{BulkStream, Inbound, Peer, Replier};
 use faasm_records::StoredRecord;
 use faasm_wire::calls::load::NodeLoad;
@@ -105,6 +106,10 @@ impl CallService {
                 calls.on_report(from.node, *done, peak_memory, body)?;
             }
             CallMessage::Cancel(call, at) => calls.handle(TreeEvent::Withdrawn((call, at))),
+            CallMessage::Interrupt(call, attempt, is_recursive) => {
+                let scope = InterruptScope::new(is_recursive);
+                calls.handle(TreeEvent::Interrupted((call, attempt), scope));
+            }
             CallMessage::CancelTree(id, token) => calls.cancel_here(CancelScope::Tree(id, token)),
             CallMessage::CancelDescendants(id) => calls.cancel_here(CancelScope::Descendants(id)),
             CallMessage::ReleaseOutput(call, attempt) => calls.payloads.unpin(call, attempt),
@@ -158,6 +163,10 @@ impl CallService {
                 calls.live(call).map_or(CallReply::Unknown, |it| CallReply::Children(it.children()))
             }
             CallRequest::Cancel(call) => done_or(CallReply::Unknown, records.cancel_here(call)),
+            CallRequest::Interrupt(call, is_recursive) => {
+                let scope = InterruptScope::new(is_recursive);
+                done_or(CallReply::Unknown, calls.interrupt(call, scope))
+            }
             CallRequest::List(limit, user, after) => {
                 CallReply::Calls(records.local_summaries(user.as_deref(), after, limit as usize))
             }

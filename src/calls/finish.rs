@@ -25,6 +25,8 @@ use super::{Calls, metrics as names, spans};
 
 /// More than the number of calls that a node can hold.
 const MAX_DEFERRED_REPORTS: usize = 100_000;
+/// A parent can read this much of the end of a log that is in its node's memory.
+const MAX_KEPT_LOG_BYTES: usize = 1 << 20;
 
 impl Calls {
     /// Handles the termination of a call's instance, or of the last rank of a job.
@@ -263,20 +265,28 @@ impl Calls {
         };
         let len = outcome.output.memory_len();
         let should_spill = self.should_spill(&spec.user, len);
-        let share = self.accounts.budget.reserve(&spec.user, len);
+        let kept_log = kept_log(&parent, &outcome);
+        let reserve =
+            |log: &CallPayload| self.accounts.budget.reserve(&spec.user, len + log.memory_len());
+        let (share, kept_log) = match reserve(&kept_log) {
+            Err(_) if kept_log.memory_len() > 0 => {
+                (reserve(&CallPayload::EMPTY), CallPayload::EMPTY)
+            }
+            share => (share, kept_log),
+        };
         if let Err(error) = &share {
             outcome = outcome.with_error(output_dropped_error(error));
         }
         let is_listed = parent.on_child_completed(&spec, &outcome);
         self.recent_outcomes.lock().push(&spec, &outcome, is_listed, clock::now());
         outcome.children = None;
-        // The parent cannot read the log, which may share its buffer with a small output.
+        // The log may share its buffer with a small output.
         if let (CallPayload::InMemory(output), 1..=INLINE_MAX, 1..) =
             (&mut outcome.output, len, outcome.log.memory_len())
         {
             *output = Bytes::copy_from_slice(output);
         }
-        outcome.log = CallPayload::EMPTY;
+        outcome.log = kept_log;
         let (completion, share) = (origin.completion, share.ok());
         if should_spill && share.is_some() {
             let reader = OutputReader { node: self.node.me, call: parent.spec.call };
@@ -284,12 +294,29 @@ impl Calls {
             return self.node.spawn(async move {
                 let outcome = calls.spill(&spec, reader, outcome).await;
                 drop(spec);
-                let share = share.filter(|_| outcome.output.memory_len() > 0);
+                let share =
+                    share.filter(|_| outcome.output.memory_len() + outcome.log.memory_len() > 0);
                 completion.complete(outcome, share);
             });
         }
         // Free the input before waking the caller, whose next call may need that memory.
         drop(spec);
         completion.complete(outcome, share);
+    }
+}
+
+/// The part of a child's log that its parent may read.
+fn kept_log(parent: &LiveCall, outcome: &CallOutcome) -> CallPayload {
+    let has_answered = outcome.result == Ok(0) && outcome.output != CallPayload::EMPTY;
+    if has_answered || !parent.keeps_child_logs.load(Ordering::Relaxed) {
+        return CallPayload::EMPTY;
+    }
+    match &outcome.log {
+        // Copied, because a slice would keep the whole buffer alive.
+        CallPayload::InMemory(log) => {
+            let end = &log[log.len().saturating_sub(MAX_KEPT_LOG_BYTES)..];
+            CallPayload::InMemory(Bytes::copy_from_slice(end))
+        }
+        stored => stored.clone(),
     }
 }

@@ -11,7 +11,7 @@ use faasm_instance::activation::{GuestActorTarget, SharedActivationHost};
 use faasm_instance::guest_clock::UserClock;
 use faasm_instance::network::NetworkPolicy;
 use faasm_instance::task::{EndpointStreams, HostFuture};
-use faasm_instance::{CallHost, ChainTarget, MemoryNeeds, RankEvent, WaitKind};
+use faasm_instance::{CallHost, ChainTarget, InterruptScope, MemoryNeeds, RankEvent, WaitKind};
 use faasm_objects::ObjectClient;
 use faasm_scheduler::{BlockedOn, CallSignal, PlacementConstraints};
 use faasm_types::errno::{CallError, Errno};
@@ -29,6 +29,9 @@ use super::child_table::{ChildCall, ChildTable};
 use super::completion::CallOutcome;
 use super::live::LiveCall;
 use super::{Calls, MAX_DEADLINE, locks};
+
+/// A parent that reports a child's failure does not wait long for the log.
+const LOG_FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The node's interface for one running instance.
 pub(super) struct GuestHost {
@@ -234,6 +237,31 @@ impl CallHost for GuestHost {
 
     fn cancel(&self, child: u32) -> Result<(), Errno> {
         self.child(child).map(|(call, _)| self.calls.cancel_branch(call))
+    }
+
+    fn interrupt(&self, child: u32, scope: InterruptScope) -> Result<(), Errno> {
+        let (call, completion) = self.child(child)?;
+        let has_completed = || completion.outcome().is_some();
+        if !self.calls.interrupt(call, scope)
+            && (scope == InterruptScope::Descendants || !has_completed())
+        {
+            self.calls.cancel_branch(call);
+        }
+        Ok(())
+    }
+
+    fn keep_child_logs(&self) {
+        self.live.keeps_child_logs.store(true, Ordering::Relaxed);
+    }
+
+    fn child_log(&self, child: u32) -> BoxFuture<'_, Result<Bytes, Errno>> {
+        Box::pin(async move {
+            let (call, completion) = self.child(child)?;
+            let Some(outcome) = completion.outcome() else { return Ok(Bytes::new()) };
+            let deadline = clock::now() + LOG_FETCH_TIMEOUT;
+            let log = self.calls.payloads.get(call, PayloadKind::Log, &outcome.log, deadline);
+            log.await.map_err(|error| error.code)
+        })
     }
 
     fn child_error(&self, child: u32) -> Result<Option<CallError>, Errno> {

@@ -65,14 +65,15 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use faasm_instance::TerminationReason;
 use faasm_instance::guest_clock::GuestClock;
+use faasm_instance::{InterruptScope, TerminationReason};
 use faasm_types::errno::CallError;
 use faasm_types::id::{Attempt, CallId, NodeId};
 use faasm_util::clock;
 use faasm_wire::calls::{CallDone, CallMessage};
 use faasm_wire::function::FunctionLimits;
 use faasm_wire::objects::ActorBranch;
+use faasm_wire::protocol::PROTOCOL_0_5;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -175,6 +176,15 @@ impl Calls {
                     self.dequeue(&live, reason.error());
                     self.abandon_message(&live, reason);
                 }
+                TreeEffect::Interrupt(live, scope) => {
+                    if !live.control.interruption.request(scope) {
+                        self.cancel_here(CancelScope::Attempts(live.id()));
+                    }
+                }
+                TreeEffect::CancelDescendants(spec) if spec.tree.depth == 0 => {
+                    self.cancel_tree(spec.call);
+                }
+                TreeEffect::CancelDescendants(spec) => self.cancel_branch(spec.call),
                 TreeEffect::Confirm(node, id) => self.respond(node, id, None),
                 TreeEffect::Reject(live, error) => {
                     live.release();
@@ -247,6 +257,18 @@ impl Calls {
         self.cancel_here(CancelScope::Attempts((call, Attempt(u32::MAX))));
         self.cancel_here(CancelScope::Descendants(call));
         self.node.broadcast(&CallMessage::CancelDescendants(call));
+    }
+
+    /// Asks an ordinary call that originated here to stop by itself. Returns `false` if it is no
+    /// such call, or if the cluster's version does not allow that.
+    pub fn interrupt(self: &Arc<Self>, call: CallId, scope: InterruptScope) -> bool {
+        let is_plain = |spec: &spec::CallSpec| matches!(spec.role, role::CallRole::Plain);
+        let is_possible = self.node.consensus.cluster_version().allows(PROTOCOL_0_5)
+            && self.read(|tree| tree.originated(call).is_some_and(|(spec, ..)| is_plain(spec)));
+        if is_possible {
+            self.handle(TreeEvent::Interrupt(call, scope));
+        }
+        is_possible
     }
 
     /// Aborts a durable call's attempts up to `fencing_token` on this node, and rejects any that

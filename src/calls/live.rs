@@ -1,6 +1,6 @@
 //! An attempt on the node that runs it, and the resources that it holds there.
 
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -53,6 +53,8 @@ pub struct LiveCall {
     ticket: OnceLock<Ticket>,
     /// The most memory that its instance has reported, in bytes.
     pub peak_memory: AtomicU64,
+    /// Whether its guest reads the logs of children that fail or have no output.
+    pub(super) keeps_child_logs: AtomicBool,
 }
 
 /// Releasing a permit can start other calls, so permits are never dropped under the lock.
@@ -108,6 +110,7 @@ impl LiveCall {
             started_at: OnceLock::new(),
             ticket: OnceLock::new(),
             peak_memory: AtomicU64::new(0),
+            keeps_child_logs: AtomicBool::new(false),
         })
     }
 
@@ -131,6 +134,8 @@ impl LiveCall {
             attempt: _,
             caller: _,
             child_ancestors: _,
+            // Only the Python runtime sets it, whose ranks have no checkpoints.
+            keeps_child_logs: _,
             // The node's scheduling and accounting.
             accepted_us: _,
             wait_tracking: _,
@@ -326,7 +331,7 @@ impl LiveCall {
         if let Some(activation) = self.spec.role.activation() {
             let is_exempt = self.control.is_exempt_from_run_limit(limit);
             let limit = if is_exempt { Duration::MAX } else { limit };
-            let reason = activation.expire(now, limit, &self.control.platform_waits);
+            let reason = activation.expire(now, limit, &self.control);
             return reason.filter(|_| self.phase() != CallPhase::Done);
         }
         let reason = match self.started_at.get() {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_instance::activation::SharedActivationHost;
-use faasm_instance::{CallTask, PlatformWaits, RankEvent, TerminationReason};
+use faasm_instance::{CallControl, CallTask, RankEvent, TerminationReason};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
 use faasm_wire::actors::{ActorId, ActorTarget, MessageContext};
@@ -142,7 +142,7 @@ pub trait ActivationCall: Send + Sync {
         &self,
         now: Instant,
         run_limit: Duration,
-        waits: &PlatformWaits,
+        control: &CallControl,
     ) -> Option<TerminationReason>;
     fn turn(&self) -> TurnContext;
     /// The waker for the completion of its children.

@@ -27,6 +27,7 @@
 //! | `run_next` | what a worker runs when its guest blocks or completes |
 //! | `state`, `resources` | the host's data for an instance and for its call |
 //! | `threads` | guest threads |
+//! | `interruption` | asking a guest to stop by itself |
 //! | `termination`, `outputs` | the call's result, and the data that it leaves behind |
 //! | `files`, `layers` | the guest's file system, and the read-only trees in it |
 //! | `guest_clock`, `cpu_clock`, `process_ids` | the guest's clocks and its process id |
@@ -56,6 +57,7 @@ pub mod guest_clock;
 pub mod host;
 mod image;
 mod inspection;
+mod interruption;
 pub mod layers;
 mod libraries;
 mod library_turns;
@@ -102,6 +104,7 @@ pub use bridges::{CallbackArgument, CallbackValues};
 use delivery::{RunningTask, failure};
 pub use inspection::call::ThreadStack;
 pub use inspection::profile::ProfileSamples;
+pub use interruption::InterruptScope;
 use network::NetworkPolicy;
 use network::rules::NetworkRule;
 pub use platform_waits::{PlatformResource, PlatformWaits};

@@ -38,6 +38,7 @@ use super::time_slicing::{
     LongCallGate, LongCallPermit, SliceAction, SliceCounter, TickClock, WorkerClaim,
 };
 use super::views::ValueViews;
+use crate::host::interrupts::InterruptionStore;
 use crate::host::wasi::WasiState;
 
 /// The data of one instance's store. It dereferences to the [`CallResources`], like a lock guard.
@@ -72,6 +73,8 @@ pub struct InstanceState {
     pub thread: Option<GuestThread>,
     /// When the guest's next timer expires. From then on, its interruptible waits fail.
     pub interrupt_deadline: Option<tokio::time::Instant>,
+    /// Set while this thread accepts an interruption that it has not received yet.
+    pub(super) interruption_stores: Option<Box<[InterruptionStore]>>,
     /// If this instance's resident pages are measured, the bytes that are exempt and the budget for
     /// the rest.
     pub(super) resident_budget: Option<(u64, Arc<ByteBudget>)>,
@@ -167,6 +170,7 @@ impl InstanceState {
             control_runtime: runner.control.clone(),
             thread: None,
             interrupt_deadline: None,
+            interruption_stores: None,
             resident_budget: resident::exempt_bytes(runner.count.live(), runner.overhead)
                 .map(|exempt| (exempt, runner.budget.clone())),
             arbiter: runner.arbiter.clone(),
@@ -214,6 +218,7 @@ impl InstanceState {
             control_runtime: self.control_runtime.clone(),
             thread: None,
             interrupt_deadline: None,
+            interruption_stores: None,
             resident_budget: None,
             arbiter: self.arbiter.clone(),
             memory_files: self.memory_files.clone(),
@@ -236,6 +241,8 @@ impl InstanceState {
             thread,
             interrupt_deadline,
             chain_error,
+            // Only ordinary calls and actors are interrupted.
+            interruption_stores: _,
             // These have their own savers.
             unwinder: _,
             resources: _,

@@ -29,6 +29,7 @@ use super::guest_clock::UserClock;
 use super::inspection;
 use super::inspection::call::{CallInspection, ThreadStack};
 use super::inspection::profile::ProfileSamples;
+use super::interruption::{CallInterruption, InterruptScope};
 use super::network::NetworkPolicy;
 use super::platform_waits::PlatformWaits;
 use super::ranks::RankEvent;
@@ -135,6 +136,16 @@ pub trait CallHost: Send + Sync {
     fn output(&self, child: u32) -> BoxFuture<'_, Result<Bytes, Errno>>;
     /// Cancels a child and its descendants. Succeeds if the child has already completed.
     fn cancel(&self, child: u32) -> Result<(), Errno>;
+    /// Asks a child to stop by itself, and cancels it if it does not.
+    fn interrupt(&self, child: u32, _scope: InterruptScope) -> Result<(), Errno> {
+        self.cancel(child)
+    }
+    /// From now on, keeps the logs of children that fail or have no output.
+    fn keep_child_logs(&self) {}
+    /// The end of such a log. It is empty if the child is still running, or the log was not kept.
+    fn child_log(&self, _child: u32) -> BoxFuture<'_, Result<Bytes, Errno>> {
+        Box::pin(std::future::ready(Ok(Bytes::new())))
+    }
     /// A child's error message, which is empty unless the child has failed.
     fn error_text(&self, child: u32) -> Result<String, Errno>;
     /// A child's error, if it has failed.
@@ -380,6 +391,7 @@ pub struct CallControl {
     pub(super) log_text: Mutex<Vec<u8>>,
     pub(super) activity: CallActivity,
     pub platform_waits: PlatformWaits,
+    pub interruption: CallInterruption,
     /// The threads that have not exited; 0 for a module without threads.
     pub(super) live_threads: AtomicU32,
     /// Whether an actor's last turn left something that hibernation would lose.

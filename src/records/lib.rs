@@ -83,6 +83,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use dashmap::DashMap;
 use faasm_calls::Calls;
+use faasm_instance::InterruptScope;
 use faasm_instance::TerminationReason;
 use faasm_jobs::Jobs;
 use faasm_types::errno::{CallError, Errno};
@@ -90,6 +91,7 @@ use faasm_types::id::{CallId, FunctionKey};
 use faasm_util::clock;
 use faasm_wire::calls::records::{CallRow, RowWriter};
 use faasm_wire::calls::{CallPhase, CallRecord, CallReply, CallRequest};
+use faasm_wire::protocol::PROTOCOL_0_5;
 use parking_lot::Mutex;
 
 pub use adoption::Adopter;
@@ -146,6 +148,33 @@ impl Records {
             pending_writes: Arc::default(),
             offered: Mutex::default(),
         })
+    }
+
+    /// Asks a call to stop by itself. One that cannot be asked is [cancelled](Self::cancel), unless it
+    /// has completed and its descendants are to continue.
+    pub async fn interrupt(
+        self: &Arc<Self>,
+        call: CallId,
+        scope: InterruptScope,
+    ) -> Result<Option<CallRecord>, CallError> {
+        if self.calls.interrupt(call, scope) {
+            return Ok(None);
+        }
+        let is_recursive = scope == InterruptScope::Descendants;
+        if self.calls.node.consensus.cluster_version().allows(PROTOCOL_0_5) {
+            let replies =
+                self.calls.node.request_all(&CallRequest::Interrupt(call, is_recursive)).await;
+            if replies.iter().any(|(_, reply, _)| *reply == CallReply::Done) {
+                return Ok(None);
+            }
+        }
+        if !is_recursive {
+            let record = self.record(call).await?;
+            if record.phase == CallPhase::Done {
+                return Ok(Some(record));
+            }
+        }
+        self.cancel(call).await
     }
 
     /// Cancels a call and its descendants. If the call had already completed, returns its record,

@@ -25,6 +25,7 @@ pub struct LoggedCall {
     root: Arc<RootCall>,
     /// `None` if the call completed with an empty log before it was polled.
     log: Option<StreamedCall>,
+    is_running: bool,
 }
 
 impl LoggedCall {
@@ -33,17 +34,23 @@ impl LoggedCall {
         let mut awaited = invoker.start_non_durable(request, CallRole::Plain).await?;
         let root = awaited.running.root.clone();
         let early = tokio::time::timeout(POLL_BACKOFF.0, awaited.running.wait_and_publish()).await;
+        let is_running = early.is_err();
         let is_silent = early.is_ok_and(|outcome| outcome.log == CallPayload::EMPTY);
         // From here on, the streamed call cancels a call that is still running.
         awaited.cancel_on_drop = false;
         let log = (!is_silent).then(|| {
             StreamedCall::new(invoker.records.clone(), root.clone()).polling_at(POLL_BACKOFF)
         });
-        Ok(Self { invoker, root, log })
+        Ok(Self { invoker, root, log, is_running })
     }
 
     pub fn call(&self) -> CallId {
         self.root.spec.call
+    }
+
+    /// Whether the call had not completed when [`Self::start`] returned.
+    pub fn is_running(&self) -> bool {
+        self.is_running
     }
 
     /// Returns the next chunk of the log, or `None` once the call has completed.

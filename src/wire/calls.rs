@@ -254,6 +254,9 @@ pub enum CallMessage {
     ReleaseOutput(CallId, Attempt),
     /// The sender is draining, so the receiver should adopt this job. Since protocol version 13.
     Adopt(CallId),
+    /// Asks this attempt to stop by itself, and says whether its descendants are to follow. It may
+    /// overtake the start of that attempt. Since protocol version 14.
+    Interrupt(CallId, Attempt, bool),
 }
 
 /// The status of a root call.
@@ -342,6 +345,9 @@ pub enum CallRequest {
     /// The receiver is about to be removed, and should reject requests to endpoints. The reply is
     /// `Done` once it has no calls. Since protocol version 13.
     CloseRelay,
+    /// Interrupts a call if it originated on the receiver, and says whether its descendants are to
+    /// follow. Since protocol version 14.
+    Interrupt(CallId, bool),
 }
 
 /// The parent that may read the output of a chained call.

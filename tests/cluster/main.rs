@@ -38,6 +38,7 @@ mod hostile;
 mod http;
 mod http_client;
 mod installed;
+mod interruption;
 mod jobs;
 mod large_listing;
 mod layers;

@@ -114,6 +114,9 @@ static PyObject *py_await_any(PyObject *Py_UNUSED(module), PyObject *args)
     int call;
     WITHOUT_GIL(call = await_any(calls, (size_t)count, ms));
     PyMem_Free(calls);
+    // The call was interrupted.
+    if (call == FAASM_EAGAIN)
+        return PyErr_CheckSignals() < 0 ? NULL : Py_None;
     return call == FAASM_ETIMEDOUT && ms >= 0 ? Py_None : faasm_py_number(call, "await_any", NULL);
 }
 
@@ -177,7 +180,8 @@ PyObject *faasm_py_create_module(void)
 {
     PyObject *module = PyModule_Create(&definition);
     if (module != NULL && (faasm_py_add_state(module) != 0 || faasm_py_add_scheduling(module) != 0 ||
-                           faasm_py_add_lifecycle(module) != 0 || faasm_py_add_actors(module) != 0))
+                           faasm_py_add_lifecycle(module) != 0 || faasm_py_add_actors(module) != 0 ||
+                           faasm_py_add_supervision(module) != 0))
         Py_CLEAR(module);
     return module;
 }

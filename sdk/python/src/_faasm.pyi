@@ -123,3 +123,20 @@ def finalize(item: object, /) -> None:
 
 def begin_finalization() -> bool:
     """Stops all other threads for good, and returns whether there are any."""
+
+def has_supervision() -> bool:
+    """Tells whether the cluster has the host calls for the functions below."""
+
+def accept_interruption() -> None:
+    """Has a graceful cancellation raise `KeyboardInterrupt` in this thread, instead of aborting the call."""
+
+def reject_interruption() -> int:
+    """Undoes that. Returns 0, or 1 if the call was interrupted, or 2 if its descendants are to stop too."""
+
+def interrupt_call(call: int, is_recursive: bool, /) -> None: ...
+def keep_call_logs() -> None:
+    """Has the host keep the log of each child that fails, or that has no output."""
+
+def call_log(call: int, /) -> bytes: ...
+def actor_losses() -> str:
+    """Names what the actor has lost since its last turn, a line for each, and forgets that."""

@@ -11,7 +11,7 @@ use faasm_instance::activation::{
     ActivationHost, ActivationStart, ActorCommand, SharedActivationHost, TurnMessage, TurnMustEnd,
     TurnReply,
 };
-use faasm_instance::{PlatformWaits, TerminationReason};
+use faasm_instance::{CallControl, TerminationReason};
 use faasm_types::errno::{CallError, Errno};
 use faasm_util::clock;
 use faasm_wire::actors::ActorId;
@@ -161,9 +161,9 @@ impl ActivationCall for ActorInstance {
         &self,
         now: Instant,
         run_limit: Duration,
-        waits: &PlatformWaits,
+        control: &CallControl,
     ) -> Option<TerminationReason> {
-        self.state.lock().expire(now, run_limit, waits)
+        self.state.lock().expire(now, run_limit, control)
     }
 
     fn turn(&self) -> TurnContext {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use faasm_calls::role::TurnContext;
 use faasm_calls::tree::CancelScope;
 use faasm_instance::activation::{ActivationStart, ActorCommand, TurnMessage};
-use faasm_instance::{PlatformWaits, TerminationReason};
+use faasm_instance::{CallControl, InterruptScope, TerminationReason};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{Attempt, CallId};
 use faasm_util::clock;
@@ -23,6 +23,8 @@ use crate::{ActivationEvent, ActorEvent, ActorPost, Mail};
 
 /// How long a durable handler may take to react to a cancellation, before its turn is undone.
 const CANCELLATION_GRACE: Duration = Duration::from_secs(5);
+/// A handler that accepts an interruption is interrupted then, and has this long to clean up.
+const CLEANUP_GRACE: Duration = Duration::from_secs(10);
 /// A durable actor that has waited this long for memory starts again, possibly on another node.
 const MAX_MEMORY_WAIT: Duration = Duration::from_secs(60);
 
@@ -34,7 +36,7 @@ pub(super) struct ActorInstance {
     /// The id of its call and of its activation.
     pub id: CallId,
     pub actor: ActorId,
-    /// Only the lock of its [`PlatformWaits`] is taken under this one.
+    /// Only the lock of its [`CallControl::platform_waits`] is taken under this one.
     pub state: Mutex<InstanceExchange>,
     pub waker: OnceLock<Waker>,
     /// Notified when all earlier turns have been committed.
@@ -127,8 +129,9 @@ impl InstanceExchange {
         &mut self,
         now: Instant,
         run_limit: Duration,
-        waits: &PlatformWaits,
+        control: &CallControl,
     ) -> Option<TerminationReason> {
+        let waits = &control.platform_waits;
         let has_lasted = |since: Option<Instant>, limit| {
             since.is_some_and(|since| now.saturating_duration_since(since) >= limit)
         };
@@ -140,6 +143,11 @@ impl InstanceExchange {
             // This records no failure, as when the node stops.
             TerminationReason::Stopping
         } else if self.is_durable && has_lasted(cancelled_at, CANCELLATION_GRACE) {
+            if !has_lasted(cancelled_at, CANCELLATION_GRACE + CLEANUP_GRACE)
+                && control.interruption.request(InterruptScope::Call)
+            {
+                return None;
+            }
             TerminationReason::Cancelled
         } else {
             return None;
@@ -243,19 +251,16 @@ mod tests {
         for is_durable in [false, true] {
             let (mut state, before) = (handling_a_message(is_durable), clock::now());
             assert_eq!(
-                state.expire(before + CANCELLATION_GRACE, RUN_LIMIT, &PlatformWaits::default()),
+                state.expire(before + CANCELLATION_GRACE, RUN_LIMIT, &CallControl::new()),
                 None
             );
             state.cancel(ID);
             assert_eq!(
-                state.expire(before + CANCELLATION_GRACE / 2, RUN_LIMIT, &PlatformWaits::default()),
+                state.expire(before + CANCELLATION_GRACE / 2, RUN_LIMIT, &CallControl::new()),
                 None
             );
-            let reason = state.expire(
-                clock::now() + CANCELLATION_GRACE,
-                RUN_LIMIT,
-                &PlatformWaits::default(),
-            );
+            let reason =
+                state.expire(clock::now() + CANCELLATION_GRACE, RUN_LIMIT, &CallControl::new());
             assert_eq!(reason, is_durable.then_some(TerminationReason::Cancelled));
         }
     }
@@ -264,12 +269,13 @@ mod tests {
     fn a_long_wait_for_memory_interrupts_a_durable_turn_and_fails_no_turn() {
         let run_limit = Duration::from_secs(2);
         for is_durable in [false, true] {
-            let waits = PlatformWaits::default();
+            let control = CallControl::new();
+            let waits = &control.platform_waits;
             let mut state = handling_a_message(is_durable);
             let start = clock::now();
             waits.begin(PlatformResource::Memory, start);
-            assert_eq!(state.expire(start + MAX_MEMORY_WAIT / 2, run_limit, &waits), None);
-            let reason = state.expire(start + MAX_MEMORY_WAIT, run_limit, &waits);
+            assert_eq!(state.expire(start + MAX_MEMORY_WAIT / 2, run_limit, &control), None);
+            let reason = state.expire(start + MAX_MEMORY_WAIT, run_limit, &control);
             assert_eq!(reason, is_durable.then_some(TerminationReason::Stopping));
         }
     }
@@ -277,7 +283,7 @@ mod tests {
     #[test]
     fn a_turn_does_not_fail_for_the_run_time_of_its_predecessor() {
         let mut state = handling_a_message(true);
-        let reason = state.expire(clock::now() + RUN_LIMIT, RUN_LIMIT, &PlatformWaits::default());
+        let reason = state.expire(clock::now() + RUN_LIMIT, RUN_LIMIT, &CallControl::new());
         assert_eq!((reason, state.was_aborted_late()), (Some(TerminationReason::RunLimit), false));
         state.turn = None;
         state.open(Mail::Alarm);

@@ -116,6 +116,7 @@ impl CallTree {
     pub(super) fn abort_overdue(&mut self, now: Instant) {
         self.abort_hosted(|hosted| match hosted.message_deadline {
             Some(deadline) => (now >= deadline).then_some(TerminationReason::TimedOut),
+            None if hosted.has_outlasted_its_grace(now) => Some(TerminationReason::Cancelled),
             None => hosted.live.expiry_reason(now),
         });
         let is_overdue = |call: &OriginatedCall| {

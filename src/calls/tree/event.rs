@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use faasm_instance::TerminationReason;
+use faasm_instance::{InterruptScope, TerminationReason};
 use faasm_scheduler::RemotePermit;
 use faasm_types::errno::CallError;
 use faasm_types::id::{Attempt, CallId, Name, NodeId};
@@ -93,6 +93,10 @@ pub enum TreeEvent {
     /// A node has reported the outcome of a call, and its peak memory in bytes.
     Reported(CallId, Box<CallOutcome>, u64),
     Cancel(CancelScope, TerminationReason),
+    /// The caller asks a call that originated here to stop by itself.
+    Interrupt(CallId, InterruptScope),
+    /// The origin asks the same of an attempt, which may not have arrived yet.
+    Interrupted(AttemptId, InterruptScope),
     /// The origin has cancelled an attempt, which may not have arrived yet.
     Withdrawn(AttemptId),
     /// The coordinator with this fencing token is being replaced. Its tree is aborted and never
@@ -123,6 +127,10 @@ pub enum TreeEffect {
     Start(Arc<LiveCall>),
     /// Abort a call that is running or queued here.
     Abort(Arc<LiveCall>, TerminationReason),
+    /// Ask a call that is here to stop by itself, and cancel it if its guest does not accept that.
+    Interrupt(Arc<LiveCall>, InterruptScope),
+    /// Cancel the descendants of a completed call, on all nodes.
+    CancelDescendants(Arc<CallSpec>),
     /// Confirm to the origin that its call was admitted.
     Confirm(NodeId, AttemptId),
     /// Release the permits of a call that was not admitted after all, and notify its origin.

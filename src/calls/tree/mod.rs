@@ -23,11 +23,13 @@
 //! - Orphans are aborted. A node aborts an attempt when it loses the connection to the origin or to
 //!   the tree's coordinator, and at the tree's deadline. The children of an aborted attempt are
 //!   cancelled when it has finished, because it can chain more until then.
+//! - An interrupted call is never placed again, and is aborted if it outlasts its grace period.
 //! - A cancellation or a fence can overtake the start of its call, so both are remembered for a
 //!   while and checked on admission.
 
 mod cancel;
 mod event;
+mod interrupt;
 mod recent_cancels;
 #[cfg(test)]
 mod tests;
@@ -37,7 +39,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Instant;
 
-use faasm_instance::TerminationReason;
+use faasm_instance::{InterruptScope, TerminationReason};
 use faasm_scheduler::RemotePermit;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{Attempt, CallId, NodeId};
@@ -64,6 +66,8 @@ struct OriginatedCall {
     remote: Option<RemotePermit>,
     /// A cancelled call is not placed again.
     cancelled: Option<TerminationReason>,
+    /// Nor is an interrupted one.
+    interrupted: Option<InterruptScope>,
 }
 
 /// An attempt on this node, until it has finished and all its children have completed.
@@ -72,6 +76,8 @@ struct HostedCall {
     children: BTreeSet<CallId>,
     stage: HostedStage,
     aborted: Option<TerminationReason>,
+    /// When the grace period of an interrupted attempt ends.
+    abort_at: Option<Instant>,
     /// Whether its ancestors have been notified that it waits for a lock.
     ancestors_notified: bool,
     /// The deadline, if it is a message. A node can have far more of those than instances, so
@@ -139,6 +145,8 @@ impl CallTree {
             TreeEvent::Rejected(node, id, error) => self.on_rejected(node, id, error),
             TreeEvent::Reported(call, outcome, memory) => self.on_reported(call, outcome, memory),
             TreeEvent::Cancel(scope, reason) => self.cancel(&scope, reason),
+            TreeEvent::Interrupt(call, scope) => self.interrupt(call, scope, now),
+            TreeEvent::Interrupted(id, scope) => self.interrupt_attempt(id, scope, now),
             TreeEvent::Withdrawn(id) => self.withdraw(id, now),
             TreeEvent::Fenced(root, fencing_token) => self.fence(root, fencing_token, now),
             TreeEvent::AbandonRoots(reason) => self.abandon_roots(reason),
@@ -202,9 +210,16 @@ impl CallTree {
             parent.children.insert(spec.call);
         }
         let cancelled = self.is_fenced(&spec, now).then_some(TerminationReason::ParentLost);
-        let (route, unconfirmed, remote) = (None, None, None);
-        let originated =
-            OriginatedCall { spec, attempt, origin, route, unconfirmed, remote, cancelled };
+        let originated = OriginatedCall {
+            spec,
+            attempt,
+            origin,
+            route: None,
+            unconfirmed: None,
+            remote: None,
+            cancelled,
+            interrupted: None,
+        };
         self.originated.insert(call.spec.call, Box::new(originated));
         self.effects.push(TreeEffect::Place(call));
     }
@@ -269,6 +284,7 @@ impl CallTree {
             children,
             stage,
             aborted: None,
+            abort_at: None,
             ancestors_notified: false,
             message_deadline,
         };
@@ -331,6 +347,7 @@ impl CallTree {
 
     fn on_rejected(&mut self, node: NodeId, id: AttemptId, error: CallError) {
         let Some(originated) = self.sent_to(node, id) else { return };
+        originated.cancel_if_interrupted();
         // The ranks of a job are placed together, so a single rank is never placed again.
         if originated.cancelled.is_some() || !originated.spec.role.allows_retry() {
             let error = originated.cancelled.map_or(error, TerminationReason::error);
@@ -372,6 +389,7 @@ impl CallTree {
         let is_current = originated.attempt == outcome.attempt;
         debug_assert!(is_current, "only the current attempt can be lost");
         originated.origin.rejection = None;
+        originated.cancel_if_interrupted();
         let is_last = originated.attempt.tries() >= originated.spec.entry.options.retries;
         if is_last || originated.cancelled.is_some() || !originated.spec.role.allows_retry() {
             return self.complete(call, outcome);
@@ -402,6 +420,9 @@ impl CallTree {
             if parent.children.is_empty() && parent.stage == HostedStage::Finished {
                 self.hosted.remove(&id);
             }
+        }
+        if originated.interrupted == Some(InterruptScope::Descendants) {
+            self.effects.push(TreeEffect::CancelDescendants(originated.spec.clone()));
         }
         self.effects.push(TreeEffect::Complete(originated.spec, originated.origin, outcome));
     }

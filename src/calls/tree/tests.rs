@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use faasm_instance::CallDescription;
+use faasm_instance::{CallDescription, InterruptScope};
 use faasm_net::Peer;
 use faasm_scheduler::{Scheduler, SchedulerParts};
 use faasm_types::id::{BlobHash, FunctionKey, Incarnation};
@@ -12,6 +12,7 @@ use faasm_wire::calls::load::{StartMode, StartTerms};
 use faasm_wire::function::{FunctionEntry, UploadOptions};
 
 use super::cancel::REPORT_GRACE;
+use super::interrupt::INTERRUPT_GRACE;
 use super::*;
 use crate::accounts::UserAccount;
 use crate::role::{CallRole, MessageCall};
@@ -87,6 +88,10 @@ impl TreeFixture {
             TreeEffect::Send(it) => format!("send {}", name((it.spec.call, it.attempt))),
             TreeEffect::Start(live) => format!("start {}", name(live.id())),
             TreeEffect::Abort(live, reason) => format!("stop {} {reason:?}", name(live.id())),
+            TreeEffect::Interrupt(live, scope) => {
+                format!("interrupt {} {scope:?}", name(live.id()))
+            }
+            TreeEffect::CancelDescendants(spec) => format!("cancel below {}", spec.call.0),
             TreeEffect::Confirm(_, id) => format!("confirm {}", name(id)),
             TreeEffect::Reject(live, _) => format!("reject {}", name(live.id())),
             TreeEffect::Report(_, live, _) => format!("report {}", name(live.id())),
@@ -96,6 +101,7 @@ impl TreeFixture {
             TreeEffect::TrackWaits(live) => format!("involve {}", name(live.id())),
             TreeEffect::Notify(_, message) | TreeEffect::Broadcast(message) => match *message {
                 CallMessage::Cancel(call, at) => format!("cancel {}", name((call, at))),
+                CallMessage::Interrupt(call, at, _) => format!("forward {}", name((call, at))),
                 _ => "tell".to_owned(),
             },
         });
@@ -285,4 +291,37 @@ fn a_child_notifies_its_parent_once_and_is_cancelled_through_the_finished_parent
     assert_eq!(node.on(TreeEvent::Withdrawn(FIRST)), "stop 2.0 Cancelled");
     assert_eq!(node.finish(&child), "complete 2 Ok(0)");
     assert!(node.tree.is_empty());
+}
+
+#[test]
+fn an_interrupted_call_is_aborted_only_after_its_grace() {
+    let mut node = TreeFixture::new(0);
+    let live = node.remote_attempt(0);
+    assert_eq!(node.admit(&live), "start 1.0");
+    let interrupt = || TreeEvent::Interrupted(FIRST, InterruptScope::Call);
+    assert_eq!(node.on(interrupt()), "interrupt 1.0 Call");
+    node.now += INTERRUPT_GRACE / 2;
+    assert_eq!(node.on(interrupt()), "", "a second request does not extend the grace");
+    assert_eq!(node.on(TreeEvent::DeadlinesDue), "");
+    node.now += INTERRUPT_GRACE / 2;
+    assert_eq!(node.on(TreeEvent::DeadlinesDue), "stop 1.0 Cancelled");
+}
+
+#[test]
+fn only_a_recursive_interruption_cancels_the_descendants_and_only_after_the_call() {
+    for (scope, effects) in [
+        (InterruptScope::Call, "complete 1 Ok(0)"),
+        (InterruptScope::Descendants, "cancel below 1, complete 1 Ok(0)"),
+    ] {
+        let mut node = TreeFixture::sent(0);
+        assert_eq!(node.on(TreeEvent::Interrupt(FIRST.0, scope)), "forward 1.0");
+        assert_eq!(node.on(TreeEvent::Reported(FIRST.0, success(PEER.node, 0), 0)), effects);
+    }
+}
+
+#[test]
+fn an_interrupted_call_is_not_retried() {
+    let mut node = TreeFixture::sent(3);
+    assert_eq!(node.on(TreeEvent::Interrupt(FIRST.0, InterruptScope::Call)), "forward 1.0");
+    assert_eq!(node.on(TreeEvent::Disconnected(PEER.node, None)), "complete 1 Err(HostLost)");
 }

@@ -45,6 +45,7 @@ const INVOKER_READS: &[&str] = &[
 const INVOKER_PARAMETERS: &[&str] = &[
     "ack",
     "actor",
+    "announce",
     "arg",
     "async",
     "at",

@@ -2,6 +2,7 @@
 //! involves no JSON.
 
 use axum::extract::Request;
+use bytes::Bytes;
 use faasm_api::actors::GENERATION_HEADER;
 use faasm_api::calls::{CALL_HEADER, NODE_HEADER, RESULT_HEADER, SubmittedView};
 use faasm_deploy::check_pins;
@@ -28,7 +29,7 @@ pub async fn invoke(
     request: Request,
 ) -> HandlerResult {
     let (head, body) = request.into_parts();
-    let InvocationRequest { mut invoke, detached, stream, logs, fail_status, due_ms } =
+    let InvocationRequest { mut invoke, detached, stream, logs, announce, fail_status, due_ms } =
         InvocationRequest::parse(key, head.uri.query(), &head.headers, |object| {
             gateway.handles.objects.likely_holders(object)
         })?;
@@ -67,7 +68,7 @@ pub async fn invoke(
         return Ok(jobs::stream_output(streamed));
     }
     if logs {
-        return Box::pin(invoke_with_log(&gateway, invoke).instrument(span)).await;
+        return Box::pin(invoke_with_log(&gateway, invoke, announce).instrument(span)).await;
     }
     let finished = if invoke.actor.is_some() && invoke.idempotency.is_some() {
         // The actor retains the reply, so a retry needs neither a durable call nor this node.
@@ -108,9 +109,17 @@ pub async fn call(
 }
 
 /// Responds with frames as soon as the call writes to its log. A silent call gets the ordinary
-/// response. An error has a call id unless the call was not admitted.
-async fn invoke_with_log(gateway: &GatewayState, invoke: InvokeRequest) -> HandlerResult {
+/// response, unless it is to be announced and does not complete at once. An error has a call id
+/// unless the call was not admitted.
+async fn invoke_with_log(
+    gateway: &GatewayState,
+    invoke: InvokeRequest,
+    announce: bool,
+) -> HandlerResult {
     let mut call = LoggedCall::start(gateway.handles.invoker.clone(), invoke).await?;
+    if announce && call.is_running() {
+        return Ok(call_frames::response(Bytes::new(), call));
+    }
     if let Some(first) = call.next_log().await {
         return Ok(call_frames::response(first, call));
     }
@@ -145,7 +154,6 @@ fn call_response(finished: FinishedCall) -> HandlerResult {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use faasm_types::errno::CallError;
     use faasm_types::id::{CallId, NodeId};
     use http_body_util::BodyExt;

@@ -112,9 +112,15 @@ pub async fn resume(gateway: Gateway, CallPath(call): CallPath, _: EmptyQuery) -
     state::json_ok(&CallView::from(&records.record(call).await?))
 }
 
-/// `DELETE /v1/calls/{id}`: cancels the call and its descendants.
-pub async fn cancel(gateway: Gateway, CallPath(call): CallPath, _: EmptyQuery) -> HandlerResult {
-    let ended = gateway.handles.records.cancel(call).await?.as_ref().map(CallView::from);
+/// `DELETE /v1/calls/{id}`: cancels the call and its descendants. With `?graceful`, it first asks the
+/// call to stop by itself.
+pub async fn cancel(gateway: Gateway, CallPath(call): CallPath, uri: Uri) -> HandlerResult {
+    let records = &gateway.handles.records;
+    let ended = match request::parse_cancellation(uri.query())? {
+        Some(scope) => records.interrupt(call, scope).await?,
+        None => records.cancel(call).await?,
+    };
+    let ended = ended.as_ref().map(CallView::from);
     state::json_ok(&CancelledView { cancelled: call.to_string(), ended })
 }
 

@@ -6,6 +6,7 @@ use faasm_api::calls::LIVE_CURSOR;
 use faasm_calls::MAX_DEADLINE;
 use faasm_config::units::parse_duration;
 use faasm_instance::ENV_ARG_PREFIX;
+use faasm_instance::InterruptScope;
 use faasm_records::InvokeRequest;
 use faasm_telemetry::parse_traceparent;
 use faasm_types::id::{CallId, FunctionKey, Name, NodeId};
@@ -30,7 +31,7 @@ const MAX_LIST_LIMIT: usize = 10_000;
 const MAX_DELAY_MS: u64 = 366 * 24 * 3_600_000;
 
 const ALLOWED_PARAMETERS: &str = "async, at, in, timeout, arg, env, policy, node, mpi, map_by, hosts, \
-                       tag_output, stdin, stream, logs, fail, cpus, reserve_memory, \
+                       tag_output, stdin, stream, logs, announce, fail, cpus, reserve_memory, \
                        memory_estimate, near, near_object, batch, actor, must_exist, generation, \
      checkpoint, checkpoint_every, retries";
 
@@ -44,6 +45,8 @@ pub struct InvocationRequest {
     pub stream: bool,
     /// Whether the response carries the log as well as the outcome.
     pub logs: bool,
+    /// Whether that response starts soon even if the call is silent, so that its id is known.
+    pub announce: bool,
     /// Whether a non-zero return value results in 502.
     pub fail_status: bool,
     /// When a delayed call is due, in Unix milliseconds.
@@ -68,6 +71,7 @@ impl InvocationRequest {
     ) -> Result<Self, ApiError> {
         let (mut detached, mut stream, mut due_ms) = (false, false, None);
         let (mut logs, mut fail_status) = (false, false);
+        let mut announce = false;
         let mut actor = ActorParameters::default();
         let mut job = JobParameters::default();
         let mut scheduling = SchedulingParameters::default();
@@ -86,6 +90,7 @@ impl InvocationRequest {
                 "node" => invoke.pin = faasm_deploy::parse_pins(&name, &value)?,
                 "stream" => stream = query::parse_bool(&name, &value)?,
                 "logs" => logs = query::parse_bool(&name, &value)?,
+                "announce" => announce = query::parse_bool(&name, &value)?,
                 "fail" if value.trim().eq_ignore_ascii_case("status") => fail_status = true,
                 "fail" => return Err(query::invalid_parameter("fail", "expected `status`")),
                 _ if scheduling.parse_parameter(&name, &value)? => {}
@@ -116,8 +121,28 @@ impl InvocationRequest {
                 "cannot be combined with async, at, in, stream, fail or an Idempotency-Key";
             return Err(query::invalid_parameter("logs", reason));
         }
-        Ok(Self { invoke, detached, stream, logs, fail_status, due_ms })
+        if announce && !logs {
+            return Err(query::invalid_parameter("announce", "requires logs"));
+        }
+        Ok(Self { invoke, detached, stream, logs, announce, fail_status, due_ms })
     }
+}
+
+/// Parses the query of `DELETE /v1/calls/{id}`. Returns the scope of a graceful cancellation.
+pub fn parse_cancellation(parameters: Option<&str>) -> Result<Option<InterruptScope>, ApiError> {
+    let mut is_graceful = false;
+    let mut is_recursive = true;
+    for (name, value) in query::parse(parameters)? {
+        match name.as_str() {
+            "graceful" => is_graceful = query::parse_bool(&name, &value)?,
+            "recursive" => is_recursive = query::parse_bool(&name, &value)?,
+            _ => return Err(query::unknown_parameter(&name, "graceful, recursive")),
+        }
+    }
+    if !is_graceful && !is_recursive {
+        return Err(query::invalid_parameter("recursive", "can be false only with graceful"));
+    }
+    Ok(is_graceful.then_some(InterruptScope::new(is_recursive)))
 }
 
 /// Parses `?wait` of `GET /v1/calls/{id}`; zero if it is absent.

@@ -59,7 +59,7 @@ pub async fn put(
         .filter(|part| !schedule_parameters.contains(&part.split('=').next().unwrap_or_default()));
     let others = others.collect::<Vec<_>>().join("&");
     let key = FunctionKey { user: schedule.user.clone(), name: function };
-    let InvocationRequest { mut invoke, detached, stream, logs, fail_status, due_ms } =
+    let InvocationRequest { mut invoke, detached, stream, logs, fail_status, due_ms, .. } =
         InvocationRequest::parse(key, Some(&others), &head.headers, |object| {
             gateway.handles.objects.likely_holders(object)
         })?;

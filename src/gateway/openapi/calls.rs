@@ -33,6 +33,8 @@ fn calls(api: &mut OperationSet) {
         .query("wait", Time, "How long to wait for the call to finish, at most 5 minutes.")
         .returns::<CallView>();
     api.add("DELETE /v1/calls/{id}", "cancelCall", "Cancel a call and its descendants")
+        .query("graceful", Switch, "First ask the call to stop by itself, for up to 10 s.")
+        .query("recursive", Switch, "With `graceful`, `false` lets its descendants continue.")
         .response(
             200,
             "Cancellation was requested. If the call had finished, `ended` is its record.",

@@ -114,6 +114,7 @@ fn invoke(api: &mut OperationSet) {
             Switch,
             "If the call prints anything, respond with frames of log and outcome.",
         )
+        .query("announce", Switch, "With `logs`, also respond with frames after 50 ms of silence.")
         .query(
             "fail",
             OneOf(&["status"]),

@@ -10,7 +10,8 @@ use wasmtime::{Extern, Linker, Ref};
 
 use super::waits::{self, WaitScope, suspend};
 use super::wasi::{endpoint, stdout};
-use super::{chain_options, guest, imports, try_errno};
+use super::{chain_options, guest, imports, interrupts, try_errno};
+use crate::interruption::InterruptScope;
 use crate::task::MAX_INPUT;
 use crate::termination::abort_call;
 use crate::{ChainTarget, Guest, GuestThread, InstanceState, WaitKind};
@@ -27,6 +28,7 @@ type CallCode = wasmtime::Result<i32>;
 
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     add_scheduling(linker)?;
+    add_supervision(linker)?;
     imports!(linker, "faasm", |caller| {
         sync "process_id"() -> u32 => Ok(caller.data_mut().process_id());
         async "input_size"() -> i32 => input_size(&mut caller).await;
@@ -108,6 +110,32 @@ fn add_scheduling(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
             }
         };
         sync "cluster_cores"() -> u32 => Ok(caller.data().host.cluster_cores());
+    });
+    Ok(())
+}
+
+/// Registers the imports with which a guest stops its children, and learns what they have printed.
+fn add_supervision(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
+    imports!(linker, "faasm", |caller| {
+        effect "call_interrupt"(call: u32, is_recursive: u32) -> i32 => {
+            let scope = InterruptScope::new(is_recursive != 0);
+            Ok(caller.data().host.interrupt(call, scope).map_or_else(Errno::code, |()| 0))
+        };
+        sync "call_logs_keep"() -> () => {
+            caller.data().host.keep_child_logs();
+            Ok(())
+        };
+        // Copies the end of the log, as far as it fits.
+        async "call_log_read"(call: u32, at: u32, len: u32) -> i32 => {
+            let host = caller.data().host.clone();
+            match suspend(&mut caller, host.child_log(call)).await {
+                Ok(log) => {
+                    let end = &log[log.len().saturating_sub(len as usize)..];
+                    copy_out(&mut caller, end, at, len).await
+                }
+                Err(error) => Ok(error.code()),
+            }
+        };
     });
     Ok(())
 }
@@ -343,6 +371,7 @@ async fn wait_for_child<T>(
     result
 }
 
+/// Fails with `FAASM_EAGAIN` if the caller is interrupted.
 async fn wait_any(caller: &mut Guest<'_>, ids: u32, n: u32, ms: i64) -> CallCode {
     if !(1..=MAX_AWAITED_CALLS).contains(&n) {
         return Ok(Errno::Inval.code());
@@ -350,10 +379,22 @@ async fn wait_any(caller: &mut Guest<'_>, ids: u32, n: u32, ms: i64) -> CallCode
     let bytes = guest::read(caller, ids, n * 4)?;
     let ids: Vec<_> = bytes.as_chunks::<4>().0.iter().map(|id| u32::from_le_bytes(*id)).collect();
     let (host, limit) = (caller.data().host.clone(), wait_timeout(caller, ms));
-    let first = match (&ids[..], limit) {
-        ([only], None) => wait_for_child(caller, *only, host.wait_any(vec![*only], None)).await,
-        _ => suspend_for_child(caller, host.wait_any(ids, limit)).await,
+    let only = (ids.len() == 1 && limit.is_none()).then(|| ids[0]);
+    let mut wait = host.wait_any(ids, limit);
+    if let Some(interruption) = interrupts::next_interruption(caller.data()) {
+        wait = Box::pin(async move {
+            tokio::select! {
+                biased;
+                first = wait => first,
+                () = interruption => Err(Errno::Again),
+            }
+        });
+    }
+    let first = match only {
+        Some(only) => wait_for_child(caller, only, wait).await,
+        None => suspend_for_child(caller, wait).await,
     };
+    interrupts::deliver_interruption(caller);
     Ok(first.map_or_else(Errno::code, |call| i32::try_from(call).unwrap_or(i32::MAX)))
 }
 

@@ -3,12 +3,15 @@
 use faasm_rewrite::preemption::{BUDGET_EXPORT, CHECK_IMPORT, IMPORT_MODULE, YIELD_IMPORT};
 use wasmtime::{Linker, Result, StoreContextMut, Val};
 
-use super::imports;
+use super::{imports, interrupts};
 use crate::InstanceState;
 
 pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
     imports!(linker, IMPORT_MODULE, |caller| {
-        sync CHECK_IMPORT() -> i32 => Ok(caller.data().is_slice_over().into());
+        sync CHECK_IMPORT() -> i32 => {
+            interrupts::deliver_interruption(&mut caller);
+            Ok(caller.data().is_slice_over().into())
+        };
         async YIELD_IMPORT() -> () => {
             caller.data_mut().end_slice().await;
             Ok(())

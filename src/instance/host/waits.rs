@@ -139,5 +139,7 @@ pub async fn interruptible<T>(
         future.set(None);
         Poll::Ready(result)
     });
-    block(caller, raced).await
+    let result = block(caller, raced).await;
+    interrupts::deliver_interruption(caller);
+    result
 }

@@ -13,7 +13,7 @@ use super::futex::{FutexResult, FutexValue};
 use super::group::ThreadGroup;
 use crate::checkpoint::{deadline_after, unwind};
 use crate::host::imports;
-use crate::host::interrupts::next_interrupt;
+use crate::host::interrupts::{deliver_interruption, next_interrupt};
 use crate::host::wasi::errno;
 use crate::inspection::thread::observe_wait;
 use crate::termination::ThreadExit;
@@ -90,6 +90,14 @@ pub async fn grow(state: &mut InstanceState, pages: u64) -> Option<u64> {
 }
 
 async fn wait(mut caller: Guest<'_>, expected: (u64, FutexValue), ns: i64) -> Result<i32> {
+    wait_on_futex(&mut caller, expected, ns).await
+}
+
+async fn wait_on_futex(
+    caller: &mut Guest<'_>,
+    expected: (u64, FutexValue),
+    ns: i64,
+) -> Result<i32> {
     let group = group(caller.data())?.clone();
     let unwinder = caller.data_mut().unwinder.as_mut();
     let deadline = unwinder.and_then(|it| it.wait_deadline.take());
@@ -113,14 +121,14 @@ async fn wait(mut caller: Guest<'_>, expected: (u64, FutexValue), ns: i64) -> Re
             waited |= polled.is_pending();
             polled
         });
-        observe_wait(&mut caller, WaitKind::Other, watched).await?
+        observe_wait(caller, WaitKind::Other, watched).await?
     };
     if waited {
         // The ticks that passed during the wait do not count against the thread's slice.
         caller.data_mut().start_slice();
     }
     if is_stopped && result == FutexResult::TimedOut {
-        unwind(&mut caller)?;
+        unwind(caller)?;
         caller.data_mut().unwinder()?.wait_deadline = deadline;
     }
     Ok(result as i32)
@@ -129,16 +137,18 @@ async fn wait(mut caller: Guest<'_>, expected: (u64, FutexValue), ns: i64) -> Re
 /// Like [`wait`], but also returns when the thread is interrupted. It may then have
 /// consumed a notification.
 async fn wait_interruptibly(
-    caller: Guest<'_>,
+    mut caller: Guest<'_>,
     expected: (u64, FutexValue),
     ns: i64,
 ) -> Result<i32> {
     let interrupt = OptionFuture::from(next_interrupt(caller.data()));
-    tokio::select! {
+    let result = tokio::select! {
         biased;
-        result = wait(caller, expected, ns) => result,
+        result = wait_on_futex(&mut caller, expected, ns) => result,
         Some(()) = interrupt => Ok(FutexResult::Woken as i32),
-    }
+    };
+    deliver_interruption(&mut caller);
+    result
 }
 
 fn address(at: u32, offset: u32) -> u64 {

@@ -11,7 +11,7 @@
 //! | `stacks` | the exemption of threads' C stacks from the memory limit |
 //! | `state_locks` | which thread holds each of the call's state locks |
 
-mod futex;
+pub(super) mod futex;
 mod group;
 pub(super) mod imports;
 mod lock;
