@@ -7,6 +7,7 @@
 //! | `parameters`, `change` | Parsing the requested settings, and merging them with the current ones. Pure |
 //! | `permissions`, `on_disconnect`, `reservations` | What the user and the cluster version allow |
 //! | `actors` | What an actor function needs, and what its existing actors allow |
+//! | `selected_actors` | Deleting the actors of a client that has died |
 //! | `package`, `snapshots`, `pins` | Checking, creating and storing the blobs of a version |
 //! | `commit` | Changing the registry |
 //! | `error` | Errors and their codes |
@@ -21,6 +22,7 @@ mod parameters;
 mod permissions;
 mod pins;
 mod reservations;
+mod selected_actors;
 mod snapshots;
 mod upload;
 pub mod versions;
@@ -32,4 +34,5 @@ pub use package::check_module;
 pub use parameters::{parse_call_memory, parse_cpus, parse_limits, parse_pins, parse_policy};
 pub use permissions::check_pins;
 pub use pins::UploadPins;
+pub use selected_actors::SelectedActors;
 pub use upload::{Deployed, check_upload, reconfigure, upload};

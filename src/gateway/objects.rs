@@ -2,6 +2,7 @@
 
 use std::io;
 
+use axum::Extension;
 use axum::body::{Body, HttpBody};
 use axum::extract::FromRequestParts;
 use axum::response::IntoResponse;
@@ -17,11 +18,13 @@ use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
 use http::request::Parts;
 use http::{StatusCode, Uri};
 
+use crate::actors::sessions::SessionActors;
 use crate::admission::access::RequestPrincipal;
 use crate::error::ApiError;
 use crate::input::body::{self, BodyChunks};
 use crate::input::extract::{EmptyQuery, path_param};
 use crate::input::query;
+use crate::server::peer_reset::PeerReset;
 use crate::state::{self, Gateway, HandlerResult};
 use crate::values::outgoing::paced_body;
 use crate::values::parameters::ValuesPath;
@@ -90,13 +93,20 @@ pub async fn renew_session(
 pub async fn hold_session(
     gateway: Gateway,
     ValuesPath(user): ValuesPath,
-    _: EmptyQuery,
-    ObjectSessionPath(session): ObjectSessionPath,
+    uri: Uri,
+    session: Result<ObjectSessionPath, ApiError>,
 ) -> HandlerResult {
-    let hold = gateway.handles.objects.of_user(&user).hold_session(session).await?;
+    let actors = SessionActors::parse(&user, uri.query())?;
+    let ObjectSessionPath(session) = session?;
+    let mut hold = gateway.handles.objects.of_user(&user).hold_session(session).await?;
+    let peer_reset = PeerReset::default();
+    if let Some(actors) = actors {
+        actors.delete_after(&gateway, hold.ends_session(), peer_reset.clone());
+    }
     let renewals = stream::unfold(hold, |hold| async { hold.renew().await.then_some(((), hold)) });
     let lines = stream::iter([()]).chain(renewals).map(|()| io::Result::Ok("\n"));
-    Ok(([(CONTENT_TYPE, "text/plain")], Body::from_stream(lines)).into_response())
+    Ok(([(CONTENT_TYPE, "text/plain")], Extension(peer_reset), Body::from_stream(lines))
+        .into_response())
 }
 
 /// `DELETE /v1/object-sessions/{user}/{session}`

@@ -10,6 +10,7 @@ use faasm_wire::objects::{
     ObjectUser,
 };
 use faasm_wire::protocol::PROTOCOL_0_4;
+use tokio::sync::oneshot;
 
 use super::cache::LocalObject;
 use super::error::ObjectError;
@@ -50,6 +51,7 @@ pub struct SessionHold {
     session: ObjectSession,
     interval: Duration,
     end: Instant,
+    waiter: Option<oneshot::Sender<()>>,
 }
 
 impl Objects {
@@ -134,7 +136,13 @@ impl UserObjects {
     /// Renews a session, and returns the hold that continues to do so.
     pub async fn hold_session(self, session: ObjectSession) -> Result<SessionHold, ObjectError> {
         let interval = self.renew_session(session).await? / RENEWALS_PER_LEASE;
-        Ok(SessionHold { user: self, session, interval, end: Instant::now() + MAX_HOLD })
+        Ok(SessionHold {
+            user: self,
+            session,
+            interval,
+            end: Instant::now() + MAX_HOLD,
+            waiter: None,
+        })
     }
 
     /// Frees all objects of a session.
@@ -151,6 +159,13 @@ impl UserObjects {
 }
 
 impl SessionHold {
+    /// Returns a future that tells whether the session has ended because this hold was dropped.
+    pub fn ends_session(&mut self) -> impl Future<Output = bool> + use<> {
+        let (waiter, ended) = oneshot::channel();
+        self.waiter = Some(waiter);
+        async move { ended.await.is_ok() }
+    }
+
     /// Waits until the next renewal is due, and sends it. Returns `false` once the hold has ended.
     pub async fn renew(&self) -> bool {
         tokio::time::sleep(self.interval).await;
@@ -165,7 +180,11 @@ impl Drop for SessionHold {
     fn drop(&mut self) {
         let (UserObjects { objects, user }, now) = (&self.user, Instant::now());
         if now < self.end {
-            objects.node.disconnected.lock().on_disconnected((user.clone(), self.session), now);
+            objects.node.disconnected.lock().on_disconnected(
+                (user.clone(), self.session),
+                self.waiter.take(),
+                now,
+            );
         }
     }
 }

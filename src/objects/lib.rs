@@ -48,7 +48,7 @@ use faasm_types::id::{CallId, NodeId};
 use faasm_util::budget::ByteBudget;
 use faasm_wire::objects::{ObjectHolder, ObjectRef};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, oneshot};
 
 use self::cache::LocalObject;
 pub use self::client::{ObjectClient, ObjectWriter, SessionHold, UserObjects};
@@ -90,7 +90,7 @@ struct ObjectNode {
     consensus: Consensus,
     storage: ObjectStorage,
     table: Mutex<ObjectTable<LocalObject>>,
-    disconnected: Mutex<DisconnectedSessions>,
+    disconnected: Mutex<DisconnectedSessions<oneshot::Sender<()>>>,
     active_trees: OnceLock<ActiveTreeFilter>,
     /// Limits the chunks that each peer has been asked for.
     transfer_windows: Mutex<HashMap<NodeId, Arc<Semaphore>>>,

@@ -65,7 +65,11 @@ impl Objects {
             }
             last_view = view;
             let ended = self.node.disconnected.lock().take_ended(Instant::now());
-            for (user, session) in ended {
+            for ((user, session), waiters) in ended {
+                for waiter in waiters {
+                    // Nothing else is to be done if it has stopped waiting.
+                    let _ = waiter.send(());
+                }
                 self.broadcast(ObjectRequest::CloseSession(user, session)).await;
             }
         }

@@ -148,7 +148,7 @@ impl Objects {
                 ObjectReply::Done
             }
             ObjectRequest::RenewSession(user, session) => {
-                self.node.disconnected.lock().on_renewed(&(user.clone(), session));
+                self.node.disconnected.lock().on_renewed(&(user.clone(), session), Instant::now());
                 table.lock().renew(user, ObjectOwner::Session(session), Instant::now());
                 ObjectReply::Done
             }

@@ -7,6 +7,7 @@ pub mod frames;
 pub mod maintenance;
 pub mod messages;
 pub mod request;
+pub mod sessions;
 
 use faasm_actor_store::{ActorScope, StoredActor};
 use faasm_api::actors::{ActorView, ActorsView, DeletedActorView, PendingWorkView};

@@ -2,7 +2,7 @@
 
 use faasm_api::objects::{ObjectRelease, ObjectSessionView, ObjectView};
 
-use super::operation::ParameterKind::Number;
+use super::operation::ParameterKind::{Number, Text};
 use super::operation::{BYTES, OperationSet, TEXT};
 
 pub fn describe(api: &mut OperationSet) {
@@ -13,6 +13,12 @@ pub fn describe(api: &mut OperationSet) {
     api.add("PUT /v1/object-sessions/{user}/{session}", "renewObjectSession", "Renew a lease")
         .returns::<ObjectSessionView>();
     api.add("PUT /v1/object-sessions/{user}/{session}/hold", "holdObjectSession", "Hold a lease")
+        .query(
+            "delete_actors",
+            Text,
+            "If the client dies, delete the actors of the functions whose names begin with this.",
+        )
+        .query("keep_actors", Text, "Except for the actors whose keys end with this.")
         .response(200, "A newline for each renewal, until the client leaves or two hours pass.")
         .raw(TEXT);
     api.add("DELETE /v1/object-sessions/{user}/{session}", "closeObjectSession", "End a session")

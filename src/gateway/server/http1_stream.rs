@@ -17,6 +17,7 @@ use http::Version;
 use http::header::CONTENT_LENGTH;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::peer_reset::PeerResetObserver;
 use super::tls::ClientStream;
 
 /// Whether a connection has a response that ends only with the connection. Clones share the value.
@@ -39,11 +40,28 @@ pub struct Http1Stream {
     stream: ClientStream,
     close_delimited: CloseDelimited,
     resets_on_close: bool,
+    peer_reset: PeerResetObserver,
 }
 
 impl Http1Stream {
     pub fn new(stream: ClientStream, close_delimited: CloseDelimited) -> Self {
-        Self { stream, close_delimited, resets_on_close: false }
+        Self {
+            stream,
+            close_delimited,
+            resets_on_close: false,
+            peer_reset: PeerResetObserver::default(),
+        }
+    }
+
+    pub fn peer_reset(&self) -> PeerResetObserver {
+        self.peer_reset.clone()
+    }
+
+    fn note_error<T>(&self, result: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        if let Poll::Ready(Err(error)) = &result {
+            self.peer_reset.on_error(error);
+        }
+        result
     }
 
     /// Returns the stream for an orderly close, or resets it if that would make a partial response
@@ -76,7 +94,8 @@ impl AsyncRead for Http1Stream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buffer)
+        let result = Pin::new(&mut self.stream).poll_read(cx, buffer);
+        self.note_error(result)
     }
 }
 
@@ -86,7 +105,8 @@ impl AsyncWrite for Http1Stream {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.writer()?.poll_write(cx, bytes)
+        let result = self.writer()?.poll_write(cx, bytes);
+        self.note_error(result)
     }
 
     fn poll_write_vectored(
@@ -94,7 +114,8 @@ impl AsyncWrite for Http1Stream {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.writer()?.poll_write_vectored(cx, slices)
+        let result = self.writer()?.poll_write_vectored(cx, slices);
+        self.note_error(result)
     }
 
     fn is_write_vectored(&self) -> bool {

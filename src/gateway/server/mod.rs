@@ -6,6 +6,7 @@ mod http1_stream;
 mod http2;
 mod listening;
 pub mod operator_certificate;
+pub mod peer_reset;
 pub mod service;
 mod threads;
 pub mod tls;
@@ -370,16 +371,19 @@ impl<S: HttpService> ServerShared<S> {
         let (had_request, shared) = (request_seen.clone(), self.clone());
         let close_delimited = CloseDelimited::default();
         let stream = Http1Stream::new(stream, close_delimited.clone());
+        let peer_reset = stream.peer_reset();
         let stream = WriteDeadline::new(stream, self.timeouts.write);
         let allowance = stream.allowance();
         let service = service_fn(move |request: Request<Incoming>| {
             request_seen.store(true, Ordering::Relaxed);
             let (shared, client, allowance) = (shared.clone(), client.clone(), allowance.clone());
             let (version, close_delimited) = (request.version(), close_delimited.clone());
+            let peer_reset = peer_reset.clone();
             Box::pin(async move {
                 let response = shared.respond(&client, request).await;
                 close_delimited.observe(version, &response);
                 allowance.observe(&response);
+                peer_reset.observe(&response);
                 Ok::<_, Infallible>(response)
             })
         });
