@@ -1,5 +1,7 @@
 //! JSON types for spans and resource usage. Fields are only ever added.
 
+use std::collections::BTreeMap;
+
 use faasm_types::id::NodeId;
 use faasm_wire::calls::CallTimes;
 use faasm_wire::monitor::{NodeUsage, SpanRow, SpanSet, TrafficMatrix};
@@ -112,6 +114,9 @@ pub struct NodeUsageView {
     /// Its cores and memory for calls; null if it did not respond, or runs version 0.3.
     #[serde(default)]
     pub resources: Option<ResourcesView>,
+    /// The amounts in its setting `resources`, by name.
+    #[serde(default)]
+    pub named_resources: BTreeMap<String, f64>,
 }
 
 /// The calls that completed in about the last five minutes, by function.

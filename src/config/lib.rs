@@ -4,6 +4,7 @@
 //! The doc comments of the options are user documentation: `scripts/fix` copies them into
 //! `docs/reference/settings.md`.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -162,6 +163,10 @@ pub struct NodeOptions {
     pub web: WebOptions,
     /// Tracing.
     pub monitor: MonitorOptions,
+    /// Amounts of named resources, such as `{ db = 4 }`. Their sums over all nodes limit how many of
+    /// a user's Python tasks and actors hold each at once.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub resources: BTreeMap<String, f64>,
     /// The directory in which the nodes of one user share large compiled modules. Not a setting:
     /// the command line sets it for the nodes that it starts.
     #[serde(skip)]

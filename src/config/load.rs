@@ -1,6 +1,7 @@
 //! Loading and validation of configuration files. An error names the file, the field and the
 //! allowed values.
 
+use std::collections::BTreeMap;
 use std::collections::HashSet;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -153,6 +154,7 @@ impl NodeOptions {
             return Err(ConfigProblem::new("consensus.session", reason));
         }
         check_zone("placement.zone", self.placement.zone.as_deref())?;
+        check_resources(&self.resources)?;
         if self.placement.full_percent > 100 {
             return Err(ConfigProblem::new("placement.full_percent", "must be at most 100"));
         }
@@ -264,6 +266,33 @@ impl S3Options {
     }
 }
 
+fn check_resources(resources: &BTreeMap<String, f64>) -> Result<(), ConfigProblem> {
+    /// Keeps the list small enough for every response about the nodes.
+    const MAX_RESOURCES: usize = 64;
+    const MAX_NAME_BYTES: usize = 128;
+    /// Amounts are sent in thousandths, which a float must represent exactly.
+    const MAX_AMOUNT: f64 = 1e12;
+    if resources.len() > MAX_RESOURCES {
+        return Err(ConfigProblem::new(
+            "resources",
+            format!("must have at most {MAX_RESOURCES} entries"),
+        ));
+    }
+    for (name, amount) in resources {
+        let reason = if name.is_empty() || name.len() > MAX_NAME_BYTES {
+            format!("a name must have 1 to {MAX_NAME_BYTES} bytes")
+        } else if ["CPU", "GPU", "memory"].contains(&name.as_str()) {
+            format!("the name {name} is reserved")
+        } else if !(0.0..=MAX_AMOUNT).contains(amount) {
+            format!("the amount of {name:?} must be between 0 and {MAX_AMOUNT}")
+        } else {
+            continue;
+        };
+        return Err(ConfigProblem::new("resources", reason));
+    }
+    Ok(())
+}
+
 fn check_zone(field: impl Into<String>, zone: Option<&str>) -> Result<(), ConfigProblem> {
     match zone.map(parse_zone) {
         Some(Err(error)) => Err(ConfigProblem::new(field, error.to_string())),
@@ -354,7 +383,9 @@ mod tests {
         let mut good = NodeOptions::default();
         good.blobs.s3 = s3(|_| {});
         assert_eq!(good.validate(), Ok(()));
-        let cases: [(&str, Spoil); 16] = [
+        let cases: [(&str, Spoil); 18] = [
+            ("resources", |o| o.resources = [("db".to_owned(), f64::NAN)].into()),
+            ("resources", |o| o.resources = [("CPU".to_owned(), 1.0)].into()),
             ("placement.zone", |o| o.placement.zone = Some("rack 1".to_owned())),
             ("placement.full_percent", |o| o.placement.full_percent = 101),
             ("blobs.scrub_rate", |o| o.blobs.scrub_rate = 0),

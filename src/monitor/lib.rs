@@ -37,8 +37,8 @@ use faasm_scheduler::Scheduler;
 use faasm_types::id::NodeId;
 use faasm_wire::decode;
 use faasm_wire::monitor::{
-    ActivityQuery, MonitorRequest, NodeActivity, NodeResources, NodeUsage, SpanQuery, SpanSet,
-    SpanSubject,
+    ActivityQuery, MonitorRequest, NamedResources, NodeActivity, NodeResources, NodeUsage,
+    SpanQuery, SpanSet, SpanSubject,
 };
 use faasm_wire::protocol::{PROTOCOL_0_4, PROTOCOL_0_5};
 use futures_util::future::join_all;
@@ -69,6 +69,8 @@ pub struct MonitorSetup {
     /// The spans of queued and running calls.
     pub active: Arc<dyn ActiveSpanSource>,
     pub inspector: Arc<dyn CallInspector>,
+    /// The setting `resources`.
+    pub named_resources: BTreeMap<String, f64>,
 }
 
 /// The merged result of a span query.
@@ -103,7 +105,17 @@ pub struct Monitor {
 impl Monitor {
     /// Starts sampling on the control runtime, and registers the service for peers.
     pub fn start(setup: MonitorSetup) -> anyhow::Result<Self> {
-        let MonitorSetup { me, dir, disk, net, scheduler, finished, active, inspector } = setup;
+        let MonitorSetup {
+            me,
+            dir,
+            disk,
+            net,
+            scheduler,
+            finished,
+            active,
+            inspector,
+            named_resources,
+        } = setup;
         let sampler = UsageSampler::new(dir, disk, scheduler, finished.clone())?;
         let runtime = net.runtime();
         let local = LocalMonitor::new(
@@ -112,7 +124,8 @@ impl Monitor {
             (active, inspector),
             sampler.watch(),
             runtime.clone(),
-        );
+        )
+        .with_named_resources(named_resources);
         net.register(ServiceId::Monitor, Arc::new(local.clone()));
         let sampler = runtime.spawn(sampler.run(runtime.clone())).abort_handle();
         Ok(Self { me, net, local, finished, sampler, responses: Arc::default() })
@@ -152,6 +165,19 @@ impl Monitor {
         let others =
             responses.filter_map(|(node, head)| Some((node, decode("resources", &head?).ok()?)));
         others.chain([(self.me, self.local.resources())]).collect()
+    }
+
+    /// Returns the resources that each responding node declares.
+    pub async fn named_resources(&self) -> Vec<(NodeId, BTreeMap<String, f64>)> {
+        let responses = self.query_peers(&MonitorRequest::NamedResources).await.into_iter();
+        let others = responses
+            .filter_map(|(node, head)| Some((node, decode("named resources", &head?).ok()?)));
+        let amounts = |NamedResources { amounts }| {
+            let whole = |(name, thousandths)| (name, thousandths as f64 / 1000.0);
+            amounts.into_iter().map(whole).collect()
+        };
+        let all = others.chain([(self.me, self.local.named_resources.clone())]);
+        all.map(|(node, named)| (node, amounts(named))).collect()
     }
 
     /// The responses of this node's web listener.
@@ -205,7 +231,9 @@ impl Monitor {
         let required_version = match request {
             MonitorRequest::Spans(_) | MonitorRequest::Usage => None,
             MonitorRequest::Activity(_) | MonitorRequest::Resources => Some(PROTOCOL_0_4),
-            MonitorRequest::Stacks(_) | MonitorRequest::Profile(_) => Some(PROTOCOL_0_5),
+            MonitorRequest::Stacks(_)
+            | MonitorRequest::Profile(_)
+            | MonitorRequest::NamedResources => Some(PROTOCOL_0_5),
         };
         let peers: Vec<NodeId> = self.net.peers().borrow().keys().copied().collect();
         let query_peer = |node: NodeId| async move {

@@ -1,5 +1,6 @@
 //! Serves monitoring queries from this node's gateway and from peers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,7 +8,9 @@ use bytes::Bytes;
 use faasm_net::{Inbound, Peer, Replier};
 use faasm_types::id::NodeId;
 use faasm_wire::inspection::{InspectionSubject, NodeProfile, NodeStacks, ProfileRequest};
-use faasm_wire::monitor::{MonitorRequest, NodeResources, NodeUsage, SpanQuery, SpanSet};
+use faasm_wire::monitor::{
+    MonitorRequest, NamedResources, NodeResources, NodeUsage, SpanQuery, SpanSet,
+};
 use faasm_wire::{MalformedMessage, decode};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
@@ -37,6 +40,7 @@ pub struct LocalMonitor {
     /// Allows one search at a time, so that monitoring uses at most one core.
     search_permit: Arc<Semaphore>,
     runtime: Handle,
+    pub named_resources: NamedResources,
 }
 
 impl LocalMonitor {
@@ -50,7 +54,24 @@ impl LocalMonitor {
         let queue = Arc::new(Semaphore::new(MAX_QUEUED_SEARCHES));
         let search_permit = Arc::new(Semaphore::new(1));
         let inspections = Arc::new(Semaphore::new(MAX_INSPECTIONS));
-        Self { me, finished, active, inspector, inspections, latest, queue, search_permit, runtime }
+        Self {
+            me,
+            finished,
+            active,
+            inspector,
+            inspections,
+            latest,
+            queue,
+            search_permit,
+            runtime,
+            named_resources: NamedResources::default(),
+        }
+    }
+
+    pub fn with_named_resources(self, named: BTreeMap<String, f64>) -> Self {
+        let thousandths = |(name, amount): (String, f64)| (name, (amount * 1000.0).round() as u64);
+        let amounts = named.into_iter().map(thousandths).collect();
+        Self { named_resources: NamedResources { amounts }, ..self }
     }
 
     pub fn usage(&self) -> NodeUsage {
@@ -105,6 +126,7 @@ impl Inbound for LocalMonitor {
         match decode("monitor request", head)? {
             MonitorRequest::Usage => reply.send(&self.usage(), Bytes::new()),
             MonitorRequest::Resources => reply.send(&self.resources(), Bytes::new()),
+            MonitorRequest::NamedResources => reply.send(&self.named_resources, Bytes::new()),
             MonitorRequest::Activity(query) => {
                 reply.send(&self.finished.activity(&query), Bytes::new())
             }

@@ -276,6 +276,7 @@ pub(super) async fn start(
         finished: spans,
         active: calls.clone(),
         inspector: calls.clone(),
+        named_resources: options.resources.clone(),
     })?;
     let collector = Collector::start(CollectorSetup {
         me,

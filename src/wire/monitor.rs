@@ -22,6 +22,15 @@ pub enum MonitorRequest {
     Stacks(Box<InspectionSubject>),
     /// The response is a [`NodeProfile`](crate::inspection::NodeProfile). Since protocol version 14.
     Profile(Box<ProfileRequest>),
+    /// The response is a [`NamedResources`]. Since protocol version 14.
+    NamedResources,
+}
+
+/// The resources that a node declares in its settings.
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+pub struct NamedResources {
+    /// Each name, with its amount in thousandths.
+    pub amounts: Vec<(String, u64)>,
 }
 
 /// The cores and memory that a node has for calls, and the demand for them.

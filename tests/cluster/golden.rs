@@ -75,6 +75,7 @@ const CODECS: &[(&str, Codec)] = &codecs![
     wire::calls::load::LoadReport,
     wire::calls::load::SchedulerMessage,
     wire::monitor::MonitorRequest,
+    wire::monitor::NamedResources,
     wire::monitor::NodeActivity,
     wire::monitor::NodeResources,
     wire::monitor::NodeUsage,

@@ -10,7 +10,7 @@ use faasm_types::errno::Errno;
 use faasm_types::id::{FunctionKey, Name, NodeId};
 use faasm_util::clock::now_us;
 use faasm_wire::monitor::{ActivityQuery, SpanQuery, SpanSubject};
-use faasm_wire::protocol::PROTOCOL_0_4;
+use faasm_wire::protocol::{PROTOCOL_0_4, PROTOCOL_0_5};
 use http::Uri;
 use http::request::Parts;
 
@@ -25,8 +25,13 @@ const DEFAULT_SPAN_LIMIT: u32 = 1000;
 /// Roughly the number of spans that fit in one message between nodes.
 const MAX_SPANS: u32 = 5000;
 /// The features that a client can ask about, with the cluster versions that they require.
-const FEATURES: [(&str, u16); 3] =
-    [("reservations", PROTOCOL_0_4), ("objects", PROTOCOL_0_4), ("actors", PROTOCOL_0_4)];
+const FEATURES: [(&str, u16); 5] = [
+    ("reservations", PROTOCOL_0_4),
+    ("objects", PROTOCOL_0_4),
+    ("actors", PROTOCOL_0_4),
+    ("graceful-cancellation", PROTOCOL_0_5),
+    ("session-actors", PROTOCOL_0_5),
+];
 
 /// `GET /v1/calls/{id}/tree`: returns the call tree that contains a call.
 pub async fn tree(gateway: Gateway, principal: RequestPrincipal, mut head: Parts) -> HandlerResult {
@@ -52,12 +57,15 @@ pub async fn jobs(gateway: Gateway, principal: RequestPrincipal, uri: Uri) -> Ha
 /// `GET /v1/nodes/usage`: the members with their load, memory and disk.
 pub async fn usage(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
     let monitor = &gateway.handles.monitor;
-    let (usage, resources) = tokio::join!(monitor.usage(), monitor.resources());
+    let (usage, resources, named) =
+        tokio::join!(monitor.usage(), monitor.resources(), monitor.named_resources());
+    let mut named = by_node_name(named);
     let (mut usage, resources) = (by_node_name(usage), by_node_name(resources));
     let members = nodes::members(&gateway);
     let nodes = members.nodes.into_iter().map(|member| NodeUsageView {
         usage: usage.remove(&member.node),
         resources: resources.get(&member.node).map(ResourcesView::from),
+        named_resources: named.remove(&member.node).unwrap_or_default(),
         member,
     });
     let version = gateway.handles.consensus.cluster_version();

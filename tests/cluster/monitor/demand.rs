@@ -64,7 +64,10 @@ fn a_queued_call_has_a_wait_reason_and_is_unmet_demand() {
         });
     }
     let usage: ClusterUsageView = cluster.request(1, "GET /v1/nodes/usage", b"").json();
-    assert_eq!(usage.features, ["reservations", "objects", "actors"]);
+    assert_eq!(
+        usage.features,
+        ["reservations", "objects", "actors", "graceful-cancellation", "session-actors"]
+    );
     let history = &usage.nodes[0].resources.as_ref().expect("n1 should respond").cores_history;
     assert!(history.len() > 1 && history.ends_with(&[1.0]), "{history:?}");
 
