@@ -28,7 +28,7 @@ from .errors import ActorAlreadyExistsError
 from .handles import ActorHandle, connected
 from .method_call import MethodCall
 from .options import NATIVE_OPTIONS, ActorOptions, methods_of
-from .protocol import CREATE, READY, ActorInfo, Message, Spec
+from .protocol import CREATE, READY, VERSION, ActorInfo, Message, Spec
 from .staleness import SentVariables
 
 T = TypeVar("T")
@@ -146,6 +146,8 @@ class ActorClass(Generic[T]):
             packages=target.packages() | packages_of(encoder.dependencies),
             name=options.name,
             namespace=options.namespace or current_namespace(),
+            version=VERSION,
+            project=deployment.project,
         )
         return Spec(info, request, options.must_be_saved)
 

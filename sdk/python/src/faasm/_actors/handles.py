@@ -176,7 +176,7 @@ class ActorMethod:
         call.encode()  # Waits for the futures among the arguments.
         info = call.mailbox.info
         # If the actor is dead, this creates an empty one, which deletes itself.
-        _session.backend().actor_post(info.function, info.key, freeze_message(call.message))
+        _session.backend().actor_post(info.function, info.key, freeze_message(call.message, info.version))
 
     def _call(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> MethodCall:
         mailbox, task, group = connected(self._handle), self._options.task, self._options.group
@@ -190,8 +190,19 @@ class ActorMethod:
         delegate = None if self._options is _DEFAULT_OPTIONS else encoder.encode(self._delegate())
         for value in encoder.pending or ():
             encoder.expect(value.future)
-        fields = classes.origin, mailbox.session, task.num_returns, task.retries, exceptions, group
-        message = Message(self._name, positional, named, *fields, env=task.variant.env, delegate=delegate)
+        message = Message(
+            method=self._name,
+            args=positional,
+            kwargs=named,
+            origin=classes.origin,
+            session=mailbox.session,
+            num_returns=task.num_returns,
+            retries=task.retries,
+            retry_exceptions=exceptions,
+            group=group,
+            env=task.variant.env,
+            delegate=delegate,
+        )
         call = MethodCall(mailbox, message, encoder)
         call.timeout = task.variant.timeout
         return call

@@ -230,7 +230,8 @@ class Mailbox:
         variants = [entry for entry in dependencies if isinstance(entry, Variant)]
         if not variants or not (call.encoder.entries or call.message.delegate):
             return data
-        return call.message._replace(deployments=[target.retain(it, dependencies) for it in variants]).encode()
+        deployments = [target.retain(variant, dependencies) for variant in variants]
+        return call.message._replace(deployments=deployments).encode(self.info.version)
 
     def _is_busy(self) -> bool:
         return any(call.call is not None and call.message.method != READY for call in list(self.calls))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import concurrent.futures
 import functools
-import pickle
 import warnings
 from typing import TYPE_CHECKING, Any, cast
 
@@ -124,7 +123,7 @@ class MethodCall:
             self.message = self.message._replace(stream=self.stream.begin_attempt())
         if self.message.origin != classes.origin:
             self.message = self.message._replace(origin=classes.origin)
-        return self.message.encode()
+        return self.message.encode(self.mailbox.info.version)
 
     def _fill_arguments(self, pending: list[PendingValue]) -> None:
         promised = []
@@ -141,12 +140,14 @@ class MethodCall:
     def on_done(self, outcome: CallResult | Exception) -> None:
         """Receives the outcome of an attempt."""
         self.call = None
-        value, error = None, None
+        value: Any = None
+        error = None
         try:
             if not isinstance(outcome, Exception):
-                value, has_printed, bytecode = reply = pickle.loads(outcome.output)
-                if type(value) not in ATOMS or has_printed or bytecode or self.stream is not None:
-                    value, error = self._read_reply(Reply(*reply))
+                reply = Reply.decode(outcome.output)
+                value = reply.outcome
+                if type(value) not in ATOMS or reply.has_printed or reply.bytecode or self.stream is not None:
+                    value, error = self._read_reply(reply)
                 if type(value) is Late:
                     self.is_late, ask = True, functools.partial(self.mailbox.send_now, COLLECT)
                     self.mailbox.collector.add(value.ticket, self.on_done, ask)

@@ -1,4 +1,7 @@
-"""The messages of an actor class. A `Message` and a `Reply` are pickled as plain tuples, which load faster."""
+"""The messages of an actor class: a call's input is a `Message`, and the output is a `Reply`.
+
+Each is pickled as the tuple of its fields, which loads faster. `records` has what an actor stores.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,10 @@ if TYPE_CHECKING:
     from .._tasks.values import Serialized
 
 # A detached actor keeps the package that created it. Increment this with any change that it would not understand.
-VERSION = 1
+# Callers send each actor the version in its `ActorInfo`, and an actor accepts all earlier ones.
+VERSION = 2
+# That of release 0.4, which has no `token` in a message, and no `UPGRADE`.
+FIRST_VERSION = 1
 
 # The methods of every actor. `CREATE` only brings the `Spec`, and the next message runs the constructor.
 CREATE = "<create>"
@@ -30,7 +36,9 @@ RESUME = "<resume>"
 COLLECT = "<collect>"
 # The outcomes of all promises of a message have been sent.
 SETTLE = "<settle>"
-ALARM = "__faasm_alarm__"
+# Brings the `Spec` of an edited class, which takes over the attributes of the instance.
+UPGRADE = "<upgrade>"
+ALARM, WAKE = "__faasm_alarm__", "__faasm_wake__"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -54,6 +62,12 @@ class ActorInfo:
     packages: frozenset[str]
     name: str | None
     namespace: str
+    # A pickle of release 0.4 lacks the remaining fields, and so gets their defaults.
+    version: int = FIRST_VERSION
+    # Identifies the class's code. It is empty if a task has created the actor.
+    code_digest: str = ""
+    # The name of the project that has its modules.
+    project: str = ""
 
     @property
     def is_durable(self) -> bool:
@@ -89,19 +103,26 @@ class Message(NamedTuple):
     promises_key: str = ""  # The channel for the outcomes of the promises in the arguments.
     env: Sequence[tuple[str, str]] = ()  # Is set for the duration of the call.
     delegate: Serialized = None  # The remote function that runs the call in place of the actor.
+    token: str = ""  # Identifies a call whose caller may complete first, as in `Request.token`.
     version: int = VERSION  # Stays the last field.
 
-    def encode(self) -> bytes:
+    def fields(self, version: int = VERSION) -> tuple[Any, ...]:
+        """Returns what is pickled for an actor with this version of the protocol."""
+        return (*self[:-2], FIRST_VERSION) if version == FIRST_VERSION else self[:]
+
+    def encode(self, version: int = VERSION) -> bytes:
         """Returns the input of the call."""
-        return pickle.dumps(self[:], 5)
+        return pickle.dumps(self.fields(version), 5)
 
     @classmethod
     def decode(cls, data: bytes) -> Message:
         """Is the inverse of `encode`."""
         fields = pickle.loads(data)
-        if fields[-1] != VERSION:
-            raise DeploymentError("the actor was created by another release of the faasm package")
-        return tuple.__new__(cls, fields)
+        if fields[-1] == VERSION:
+            return tuple.__new__(cls, fields)
+        if fields[-1] == FIRST_VERSION:
+            return cls(*fields[:-1])
+        raise DeploymentError("the actor was created by another release of the faasm package")
 
 
 class Late(NamedTuple):
@@ -114,6 +135,19 @@ class Reply(NamedTuple):
     """The outcome of a call. The caller owns all stored objects in it."""
 
     outcome: Serialized | Late
-    has_printed: bool
+    has_printed: bool = False
     # The code tables that the actor had to compile, by their sources.
-    bytecode: dict[bytes, bytes]
+    bytecode: Mapping[bytes, bytes] = {}
+
+    def fields(self) -> tuple[Any, ...]:
+        """Returns what is pickled. It is the same in all versions."""
+        return self[:]
+
+    def encode(self) -> bytes:
+        """Returns the output of the call."""
+        return pickle.dumps(self.fields(), 5)
+
+    @classmethod
+    def decode(cls, output: bytes) -> Reply:
+        """Is the inverse of `encode`."""
+        return tuple.__new__(cls, pickle.loads(output))

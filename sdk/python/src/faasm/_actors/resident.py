@@ -40,7 +40,7 @@ from .alarms import Alarms
 from .errors import ActorDiedError, ActorExit, ActorUnavailableError, died_of
 from .late_results import PartialResult, Tickets
 from .options import declared_options
-from .protocol import CALL, COLLECT, READY, RELEASE, RESTART, RESUME, SETTLE, TERMINATE, Late, Message, Spec
+from .protocol import CALL, COLLECT, READY, RELEASE, RESTART, RESUME, SETTLE, TERMINATE, Late, Message, Reply, Spec
 
 _exit = os._exit
 _OWN_FILES = os.path.dirname(__file__)
@@ -131,7 +131,7 @@ class Resident:
             self.construct()
         for deployment in message.deployments:
             self.runner.target.provided[deployment.variant] = deployment  # type: ignore[attr-defined]
-        name, args, kwargs = message[:3]
+        name, args, kwargs = message.method, message.args, message.kwargs
         if name[0] not in "_<" or (method := self._own_method(name)) is None:
             method, self._polled_since = getattr(self.instance, name), None
         if message.promises_key:
@@ -295,13 +295,13 @@ class Resident:
     def _encode(self, outcome: values.Serialized | Late, created: list[store.Stored]) -> bytes:
         if worker.driver_files is not None:
             worker.driver_files.write_back()
-        reply = outcome, self.console.finish_call(), values.compiled
+        reply = Reply(outcome, self.console.finish_call(), values.compiled)
         if values.load_times:
             values.cache_bytecode(values.compiled)
             values.load_times, values.compiled = {}, {}
         if type(outcome) in ATOMS or not store.has_handles():
-            return pickle.dumps(reply, 5)
-        return self.runner.target.store().export(reply, created)
+            return reply.encode()
+        return self.runner.target.store().export(reply.fields(), created)
 
     def keep_objects(self) -> None:
         """Copies the stored objects that the actor still refers to, since a caller may free them after the reply."""

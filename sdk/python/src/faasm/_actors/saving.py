@@ -44,9 +44,9 @@ def freeze(value: object) -> bytes:
     return buffer.getvalue()
 
 
-def freeze_message(message: Message) -> bytes:
+def freeze_message(message: Message, version: int) -> bytes:
     """Encodes a message that may outlive its sender."""
-    return freeze(message[:])
+    return freeze(message.fields(version))
 
 
 def by_value(value: Any) -> Definition:

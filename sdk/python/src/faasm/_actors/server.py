@@ -11,7 +11,6 @@ import pickle
 import random
 import sys
 import warnings
-from typing import Any
 
 import _faasm
 
@@ -24,11 +23,12 @@ from .._tasks.session.actor_cleanup import spec_key
 from .._tasks.submission.channel import delete_value, read_value
 from . import context, own_modules, saving
 from .errors import ActorDiedError, ActorExit
-from .protocol import CREATE, READY, Message, Spec
+from .protocol import CREATE, READY, Message, Reply, Spec
+from .records import EMPTY_ACTOR, RestartRecord, SavedActor, SavedInstance
 from .resident import Resident
 
 # The snapshot of each version of the function has another.
-_VERSION = os.urandom(8)
+_SNAPSHOT_ID = os.urandom(8)
 # Why the instance could not be pickled, the last time that it was saved.
 _obstacle = ""
 
@@ -49,7 +49,7 @@ def faasm_main() -> bytes | None:
         message = read_message(turns.message)
         if message.method == CREATE:
             _create(message.args[0])
-            return pickle.dumps((None, False, {}), 5)
+            return Reply(None).encode()
         del message
         if (resident := _recreate()) is None:
             return _reject()
@@ -86,17 +86,18 @@ def _create(spec: Spec) -> Resident:
     resident = Resident(spec, restarts=0)
     resident.keep_objects()
     if resident.original and not spec.info.is_durable:
-        record = pickle.dumps((_faasm.actor_generation(), resident.original), 5)
+        record = RestartRecord(_faasm.actor_generation(), resident.original).encode()
         retrying(lambda: resident.backend.state_set(spec_key(spec.info.key), record))
     return resident
 
 
 def _recreate() -> Resident | None:
     """Restarts a volatile actor that has lost its memory, if it has restarts left."""
-    if not (record := read_value(_session.backend(), spec_key(_faasm.actor_key()))):
+    if not (value := read_value(_session.backend(), spec_key(_faasm.actor_key()))):
         return None
-    first_generation, original = pickle.loads(record)
-    spec, restarts = pickle.loads(original), _faasm.actor_generation() - first_generation
+    record = RestartRecord.decode(value)
+    spec: Spec = pickle.loads(record.original)
+    restarts = _faasm.actor_generation() - record.first_generation
     return Resident(spec, restarts) if restarts <= spec.info.max_restarts else None
 
 
@@ -105,7 +106,7 @@ def _reject() -> bytes:
     delete_value(_session.backend(), spec_key(key))
     _faasm.actor_delete()
     error = ActorDiedError(f"the actor {key} has exited or lost its node, and has no restarts left")
-    return pickle.dumps((values.Failure(values.Pickled(pickle.dumps(error, 5)), str(error), ""), False, {}), 5)
+    return Reply(values.Failure(values.Pickled(pickle.dumps(error, 5)), str(error), "")).encode()
 
 
 def _serve_with_environment(resident: Resident, message: Message) -> bytes:
@@ -149,12 +150,11 @@ def faasm_save() -> bytes:
     global _obstacle
     resident = context.resident
     if resident is None:
-        return pickle.dumps(None)
-    state = None
+        return EMPTY_ACTOR
+    instance = None
     if not (_obstacle and _thread._count()):
         try:
-            process = _random_states(), own_modules.changed(), _thread._count()
-            state = saving.by_value((resident.instance, resident.death, resident.retry_exceptions, process))
+            instance = saving.by_value(_capture(resident).to_stored())
             _obstacle = ""
         except Exception as error:
             if resident.must_be_saved or not resident.info.is_durable:
@@ -164,38 +164,60 @@ def faasm_save() -> bytes:
             if _thread._count():
                 text = f"{_obstacle} and has threads, so it will not survive its node; set durable=False"
                 warnings.warn(text, RuntimeWarning, stacklevel=1)
-    fields = {name: vars(resident)[name] for name in ("alarms", "original", "restarts", "has_other_handles")}
-    return saving.freeze((resident.spec, fields, state, _VERSION, _obstacle))
+    return SavedActor(
+        spec=resident.spec,
+        alarms=resident.alarms,
+        original=resident.original,
+        restarts=resident.restarts,
+        has_other_handles=resident.has_other_handles,
+        instance=instance,
+        obstacle=_obstacle,
+        snapshot_id=_SNAPSHOT_ID,
+    ).encode()
 
 
-def _random_states() -> tuple[Any, Any]:
+def _capture(resident: Resident) -> SavedInstance:
     numpy = sys.modules.get("numpy.random")
-    return random.getstate(), numpy and numpy.get_state()
+    return SavedInstance(
+        instance=resident.instance,
+        death=resident.death,
+        retry_exceptions=resident.retry_exceptions,
+        random_state=random.getstate(),
+        numpy_random_state=numpy and numpy.get_state(),
+        variables=own_modules.changed(),
+        thread_count=_thread._count(),
+    )
 
 
 def faasm_load(data: bytes) -> None:
     """Is the inverse of `faasm_save`."""
-    if (saved := pickle.loads(data)) is None:
+    if (saved := SavedActor.decode(data)) is None:
         return
-    spec, fields, state, version, obstacle = saved
-    if state is None and version != _VERSION:
-        raise SerializationError(obstacle)
-    resident = Resident(spec, restarts=0)
-    vars(resident).update(fields)
-    if state is not None:
-        worker.enter(spec.request.context)
+    if saved.instance is None and saved.snapshot_id != _SNAPSHOT_ID:
+        raise SerializationError(saved.obstacle)
+    resident = Resident(saved.spec, saved.restarts)
+    resident.alarms = saved.alarms
+    resident.original = saved.original
+    resident.has_other_handles = saved.has_other_handles
+    if saved.instance is not None:
+        worker.enter(saved.spec.request.context)
         classes.filled.clear()  # The saved classes are newer than those in the context.
-        resident.instance, resident.death, resident.retry_exceptions, process = state.load()
-        (standard, numpy), variables, threads = process
-        for variable in variables:
-            setattr(*variable)
-        if threads:
-            text = f"the actor {spec.info.class_name} has moved with its variables, but without its running threads"
-            warnings.warn(text, RuntimeWarning, stacklevel=1)
-        random.setstate(standard)
-        if numpy:
-            sys.modules["numpy.random"].set_state(numpy)
+        _restore(resident, SavedInstance.from_stored(saved.instance.load()))
     elif resident.is_last_life():
-        resident.death = ActorDiedError(f"{obstacle}, so it was lost with its node")
+        resident.death = ActorDiedError(f"{saved.obstacle}, so it was lost with its node")
     else:
         resident.restart()
+
+
+def _restore(resident: Resident, saved: SavedInstance) -> None:
+    resident.instance = saved.instance
+    resident.death = saved.death
+    resident.retry_exceptions = saved.retry_exceptions
+    for variable in saved.variables:
+        setattr(*variable)
+    if saved.thread_count:
+        text = f"the actor {resident.info.class_name} has moved with its variables, but without its running threads"
+        warnings.warn(text, RuntimeWarning, stacklevel=1)
+    random.setstate(saved.random_state)
+    if saved.numpy_random_state:
+        sys.modules["numpy.random"].set_state(saved.numpy_random_state)

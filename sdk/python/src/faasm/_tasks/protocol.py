@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import dataclasses
 import pickle
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, cast
+from collections.abc import Collection, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from .errors import DeploymentError
 from .values import Definition, Serialized, find_preloaded, load, stored_in
@@ -18,7 +18,9 @@ if TYPE_CHECKING:
     from .streams import StreamSpec
 
 # Increment this with any change to the messages, or to a function that their pickles name.
-VERSION = 4
+VERSION = 5
+# That of release 0.4's client. Its messages lack the fields that follow a comment with "Version 5".
+_VERSION_0_4, _REPLY_FIELDS_0_4 = 4, 7
 WORKER = "faasm._tasks.worker:main"
 
 
@@ -40,6 +42,29 @@ class Deployment:
         return f"{self.project}-{self.variant}"
 
 
+class DeclaredResource(NamedTuple):
+    """A named resource. Amounts are in thousandths."""
+
+    holders_key: str  # The value in the state that lists its holders.
+    capacity: int
+
+
+class ResourceClaim(NamedTuple):
+    """The amount of a resource that a task or an actor holds."""
+
+    name: str
+    amount: int
+    resource: DeclaredResource
+
+
+class WrittenFile(NamedTuple):
+    """What a task has written to one of the driver's files."""
+
+    path: str
+    mode: str
+    content: Serialized
+
+
 @dataclasses.dataclass
 class Context:
     """The state of the driver's process at the submission, which a task and its nested tasks inherit."""
@@ -57,6 +82,11 @@ class Context:
     tmp_links: Sequence[str] = ()  # Only for `protocol_v1`.
     has_actors: bool = False  # The driver deploys functions for actor classes.
     namespace: str = ""
+    # Version 5.
+    ignores_unread_errors: bool = False
+    # The variables of the environment whose effect on the user's modules is in the overrides.
+    overridden_variables: Collection[str] = ()
+    resources: Mapping[str, DeclaredResource] = dataclasses.field(default_factory=dict)
 
 
 @dataclasses.dataclass
@@ -76,6 +106,10 @@ class Request:
     stream: StreamSpec | None = None
     # If set, `function` is the pickle of the definition with this digest, so that a snapshot that has it can skip it.
     digest: bytes | None = None
+    # Version 5. The token identifies a task that may be retried, or whose caller may complete first.
+    token: str = ""
+    attempt: int = 0
+    claims: Sequence[ResourceClaim] = ()
     version: int = VERSION  # Stays the last field.
 
     def encode(self) -> bytes:
@@ -89,11 +123,11 @@ class Request:
     def from_fields(cls, fields: list[Any]) -> Request:
         """Converts the unpickled input of a call."""
         function, args, kwargs, context, deployment, *others, version = fields
-        if version != VERSION:
+        if version not in (VERSION, _VERSION_0_4):
             raise DeploymentError(
                 "the faasm package and the faasm command are from different releases; update the older"
             )
-        return cls(function, args, kwargs, Context(*context), Deployment(*deployment), *others)
+        return cls(function, args, kwargs, Context(*context), Deployment(*deployment), *others, version=version)
 
     def stored(self) -> list[Stored]:
         """Returns the stored objects that it refers to."""
@@ -121,10 +155,14 @@ class Reply:
     bytecode: dict[bytes, bytes] = dataclasses.field(default_factory=dict)
     # The seconds that slow definitions took to load, by their digests.
     load_times: dict[bytes, float] = dataclasses.field(default_factory=dict)
+    # Version 5.
+    warnings: Sequence[str] = ()
+    written_files: Sequence[WrittenFile] = ()
 
-    def encode(self) -> bytes:
-        """Returns the output of the call."""
-        return pickle.dumps(_fields(self), 5)
+    def encode(self, version: int) -> bytes:
+        """Returns the output of the call, for a request of this version."""
+        fields = _fields(self)
+        return pickle.dumps(fields[:_REPLY_FIELDS_0_4] if version == _VERSION_0_4 else fields, 5)
 
     @classmethod
     def decode(cls, output: bytes) -> Reply:

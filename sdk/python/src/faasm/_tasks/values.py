@@ -20,7 +20,7 @@ from .serialization.source import CodeTable
 from .store import Stored, largest_object
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from .serialization.dependencies import Dependencies
 
@@ -51,7 +51,7 @@ compiled: dict[bytes, bytes] = {}
 promised: Callable[[int], ObjectRef[Any]] | None = None
 
 
-def cache_bytecode(tables: dict[bytes, bytes]) -> None:
+def cache_bytecode(tables: Mapping[bytes, bytes]) -> None:
     """Keeps what a task compiled, so that later tasks need not."""
     if len(bytecode_cache) > _CACHED_TABLES:
         bytecode_cache.clear()

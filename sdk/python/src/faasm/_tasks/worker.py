@@ -221,7 +221,7 @@ def _serve(data: bytes) -> bytes:
         failure = _encoder(request.origin).failure(error.with_traceback(frames))
         reply = Reply(failure, has_exited=isinstance(error, SystemExit))
     _report_side_effects(reply)
-    return protocol_v1.encode_reply(reply) if request.version == protocol_v1.VERSION else reply.encode()
+    return protocol_v1.encode_reply(reply) if request.version == protocol_v1.VERSION else reply.encode(request.version)
 
 
 def main() -> bytes:
