@@ -25,6 +25,16 @@ class RunningCall(Protocol):
         """Cancels the call and its descendants, unless it has completed. Its `on_done` is then not called."""
 
 
+class InterruptibleCall(RunningCall, Protocol):
+    """A call that was started with `CallOptions.is_interruptible`."""
+
+    def interrupt(self, is_recursive: bool) -> None:
+        """Asks the call to stop by itself. The cluster aborts it if it does not. Its `on_done` is still called.
+
+        This requires `has_supervision`. With `is_recursive`, its descendants are cancelled afterwards.
+        """
+
+
 class MappedValue(Protocol):
     """A range of a value in local memory. Offsets are relative to the start of the range."""
 
@@ -89,6 +99,9 @@ class Backend(Protocol):
 
     def has_actors(self) -> bool:
         """Tells whether the cluster has actors, which need a finalized release 0.4."""
+
+    def has_supervision(self) -> bool:
+        """Tells whether calls can be interrupted, which needs a finalized release 0.5."""
 
     def actor_post(self, function: str, key: str, data: Bytes) -> None:
         """Sends a one-way message."""

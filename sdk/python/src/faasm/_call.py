@@ -34,7 +34,7 @@ class CallOptions:
     run the call again after a node was lost; it does not cover other failures.
     """
 
-    __slots__ = ("actor", "args", "env", "node", "policy", "ranks", "retries", "scheduling", "timeout")
+    __slots__ = ("actor", "args", "env", "is_interruptible", "node", "policy", "ranks", "retries", "scheduling", "timeout")
 
     def __init__(
         self,
@@ -56,6 +56,7 @@ class CallOptions:
         self.retries = retries
         self.scheduling: Scheduling | None = None
         self.actor: ActorTarget | None = None
+        self.is_interruptible = False
 
 
 class CallResult:

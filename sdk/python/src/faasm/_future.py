@@ -89,7 +89,7 @@ class Future(concurrent.futures.Future[T]):
     _can_be_promised = True
     # The longest chain of such tasks that are waiting for each other, and that ends with this one.
     _promise_depth = 0
-    # Whether the call continues when a coroutine that awaits it is cancelled.
+    # Whether a coroutine that awaits it gets the `CancelledError` of `concurrent.futures`, and never cancels it.
     _is_shielded = False
 
     def __init__(self, backend: Backend) -> None:
@@ -170,12 +170,16 @@ class Future(concurrent.futures.Future[T]):
                 await asyncio.sleep(interval)
                 interval = min(2 * interval, MAX_POLL_INTERVAL)
         except asyncio.CancelledError:
-            if not self._is_shielded:
+            if self._ends_with_coroutine():
                 self.cancel()
             raise
         if self.cancelled():
             raise asyncio.CancelledError
         return self.result()
+
+    def _ends_with_coroutine(self) -> bool:
+        """Tells whether the call is cancelled together with a coroutine that awaits it."""
+        return True
 
     def _is_ready(self) -> bool:
         """Tells whether `faasm.wait` returns this future."""

@@ -77,6 +77,13 @@ class Mailbox:
         created = self.created
         return Future.exception(created) if created and created.done() and not created.cancelled() else None
 
+    def is_first(self, call: MethodCall) -> bool:
+        """Tells whether only calls of this package are ahead of a call."""
+        try:
+            return next((it for it in self.calls if it.message.method not in (CREATE, READY)), None) is call
+        except RuntimeError:  # Another thread has submitted a call meanwhile.
+            return self.is_first(call)
+
     def check_capacity(self) -> None:
         """Enforces `max_pending_calls`."""
         most = self.info.max_pending_calls

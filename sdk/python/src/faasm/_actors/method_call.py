@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import concurrent.futures
 import functools
+import sys
 import warnings
 from typing import TYPE_CHECKING, Any, cast
 
@@ -87,9 +88,15 @@ class MethodCall:
 
     def cancel(self) -> None:
         """Is called when the future is cancelled."""
+        may_be_running = self.call is not None and self.mailbox.is_first(self)
         if self.call is not None:
             self.call.cancel()
         self.mailbox.finish(self)
+        # The actor reports an undone call too, but by then the driver has usually exited.
+        if may_be_running and self.mailbox.info.is_durable and isinstance(sys.exc_info()[1], KeyboardInterrupt):
+            name = f"{self.mailbox.info.class_name}.{self.message.method}"
+            text = f"the call of {name} was cancelled; unless it returns within 5 s, it is interrupted and undone"
+            self.mailbox.runner.warn_once(text)
 
     def is_ready(self) -> bool:
         """Tells whether all futures in its arguments have completed."""

@@ -11,6 +11,7 @@ import pickle
 import random
 import sys
 import warnings
+from typing import NoReturn
 
 import _faasm
 
@@ -20,7 +21,9 @@ from .._runtime import turns
 from .._tasks import classes, values, worker
 from .._tasks.errors import SerializationError
 from .._tasks.session.actor_cleanup import spec_key
+from .._tasks.submission import cancellation
 from .._tasks.submission.channel import delete_value, read_value
+from ..errors import CallCancelledError
 from . import context, own_modules, saving
 from .errors import ActorDiedError, ActorExit
 from .protocol import CREATE, READY, Message, Reply, Spec
@@ -69,7 +72,14 @@ def _serial_turn(resident: Resident) -> int:
     if backend.has_running_calls():
         backend.poll(bool)
     message = read_message(turns.message)
-    reply = (_serve_with_environment if message.env else _serve)(resident, message)
+    serve = _serve_with_environment if message.env else _serve
+    try:
+        if resident.info.is_durable:
+            cancellation.accept(is_actor=True)
+        reply = serve(resident, message)
+    finally:
+        if cancellation.reject() is not None:
+            _undo(resident, message)
     del message  # Only the objects that the actor has kept are copied.
     resident.keep_objects()
     if backend.next_due() is not None:
@@ -80,6 +90,14 @@ def _serial_turn(resident: Resident) -> int:
     resident.alarms.end_turn(has_calls)
     _faasm.write_output(reply)
     return 0
+
+
+def _undo(resident: Resident, message: Message) -> NoReturn:
+    """Aborts the turn of a method that was interrupted, since it may have left its changes incomplete."""
+    text = f"the call of {resident.info.class_name}.{message.method} was cancelled and did not return within 5 s"
+    print(f"faasm: warning: {text}, so its changes to the actor's variables are undone", file=sys.stderr)
+    resident.console.finish_call()
+    raise CallCancelledError(text) from None
 
 
 def _create(spec: Spec) -> Resident:

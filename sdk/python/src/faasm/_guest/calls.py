@@ -44,6 +44,11 @@ def has_scheduling() -> bool:
     return hasattr(_faasm, "has_scheduling") and not _faasm.is_taking_snapshot() and _faasm.has_scheduling()
 
 
+def has_supervision() -> bool:
+    """The same for those of release 0.5."""
+    return hasattr(_faasm, "has_supervision") and not _faasm.is_taking_snapshot() and _faasm.has_supervision()
+
+
 def milliseconds(timeout: float | None) -> int:
     """Converts a timeout for a host call, rounding up."""
     return -1 if timeout is None or timeout > 1e12 else max(0, -int(-timeout * 1000 // 1))
@@ -64,6 +69,8 @@ class Call:
         self.started_at = time.monotonic()
         self.deadline = None if options.timeout is None else self.started_at + options.timeout
         self.on_done = on_done
+        # Receives the log if the call fails or has no output. This needs `Calls.keep_logs`.
+        self.on_failure_log: OnLog | None = None
         self.number = -1
 
     def chain(self) -> int:
@@ -101,6 +108,20 @@ class Call:
     def cancel(self) -> None:
         self.withdraw()
 
+    def interrupt(self, is_recursive: bool) -> None:
+        self.retries = 0
+        if self.owner.is_running(self.number):
+            _faasm.interrupt_call(self.number, is_recursive)
+
+    def deliver_log(self) -> None:
+        """Passes on what the host has kept of the log."""
+        if self.on_failure_log is not None:
+            try:
+                log = _faasm.call_log(self.number)
+            except FaasmError as error:
+                log = f"faasm: the output of a failed task is not available: {error}\n".encode()
+            self.on_failure_log(log)
+
     def withdraw(self) -> bool:
         """Cancels the call, and returns whether its outcome had not been delivered."""
         self.retries = 0
@@ -132,6 +153,20 @@ class Calls:
 
     def has_scheduling(self) -> bool:
         return has_scheduling()
+
+    def has_supervision(self) -> bool:
+        return has_supervision()
+
+    def keep_logs(self) -> bool:
+        """Has the host keep the logs of failed calls, and returns whether it can."""
+        if not has_supervision():
+            return False
+        _faasm.keep_call_logs()
+        return True
+
+    def is_running(self, number: int) -> bool:
+        """Tells whether a call's outcome has yet to be delivered."""
+        return number in self._running
 
     def cores(self) -> int:
         """Returns the number of cores in the cluster, or 1 if it is unknown."""
@@ -261,6 +296,8 @@ class Calls:
         if call is None:
             return
         outcome = outcome_of(number)
+        if isinstance(outcome, Exception) or outcome.result or not outcome.output:
+            call.deliver_log()
         call.release()
         if isinstance(outcome, NodeLostError) and call.retries > 0:
             call.retries -= 1

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from .._call import Bytes, OnDone, OnLog
 
 MAX_CACHED_PATHS = 1024
+_SUPERVISION_FEATURES = {"graceful-cancellation", "session-actors"}
 
 
 class Capacity(NamedTuple):
@@ -40,6 +41,7 @@ class Capacity(NamedTuple):
     node_cores: int = 0
     memory_used: int = 0
     has_actors: bool = False
+    has_supervision: bool = False
 
 
 def _resources(node: Any) -> Any:
@@ -67,7 +69,7 @@ class HttpBackend(HttpState, HttpObjects, HttpActors):
         self._capacity = Capacity(0, 0, False)
         # Finalizers may run at any point, and only this kind of queue is reentrant. None stops the thread.
         self._jobs: queue.SimpleQueue[Callable[[], object] | None] = queue.SimpleQueue()
-        self._loop = EventLoop(self.cluster, max_in_flight)
+        self._loop = EventLoop(self.cluster, self.client, max_in_flight)
         try:
             identity = self.request("GET", "/v1/whoami").json()
         except BaseException:
@@ -98,7 +100,7 @@ class HttpBackend(HttpState, HttpObjects, HttpActors):
             message.on_log = on_log if self.log_to_driver else None
             self.send_message(message)
             return message
-        call = Call(path, data, on_done, self._loop.cancel)
+        call = Call(path, data, on_done, self._loop)
         call.on_log = on_log if self.log_to_driver else None
         call.retries = options.retries
         self._loop.submit(call)
@@ -112,6 +114,8 @@ class HttpBackend(HttpState, HttpObjects, HttpActors):
                 raise NotSupportedError("actors need release 0.4 on all nodes; run `faasm upgrade finalize`")
             return messages_path(self.user, function, options.actor, options.timeout)
         path, wanted = invocation_path(self.user, function, options), options.scheduling
+        if options.is_interruptible and self.has_supervision():
+            path += b"&announce"
         if wanted is None:
             return path
         if wanted.is_required and not self.has_scheduling():
@@ -148,6 +152,9 @@ class HttpBackend(HttpState, HttpObjects, HttpActors):
     def has_actors(self) -> bool:
         return self.capacity().has_actors
 
+    def has_supervision(self) -> bool:
+        return self.capacity().has_supervision
+
     def request(self, method: str, path: str, body: Bytes = b"", headers: Mapping[str, str] | None = None) -> Response:
         """Sends any request of the HTTP API. An error status raises a `FaasmError`."""
         return self.client.request(Request(method, path, body, headers or {}))
@@ -169,8 +176,10 @@ class HttpBackend(HttpState, HttpObjects, HttpActors):
         largest = max((_resources(node)["cores"] for node in up if has_scheduling and not node["draining"]), default=0)
         has_actors = self._capacity.has_actors or "actors" in answer.get("features", ())
         used = sum(node["memory_used"] for node in nodes)
-        self._capacity = Capacity(cores, memory, has_scheduling, largest, used, has_actors)
-        if has_scheduling != had_scheduling:
+        had_supervision = self._capacity.has_supervision
+        has_supervision = had_supervision or _SUPERVISION_FEATURES <= set(answer.get("features", ()))
+        self._capacity = Capacity(cores, memory, has_scheduling, largest, used, has_actors, has_supervision)
+        if has_scheduling != had_scheduling or has_supervision != had_supervision:
             self._paths.clear()
         return answer
 

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import json
 import math
-from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 from urllib.parse import quote
 
 from .._call import CallOptions, CallResult
@@ -22,15 +21,25 @@ FRAMES_TYPE = "application/vnd.faasm.frames"
 FRAME_HEADER_BYTES = 5
 
 
+class CallOwner(Protocol):
+    """The event loop, as its calls see it."""
+
+    def cancel(self, call: Call) -> None: ...
+    def interrupt(self, call: Call) -> None: ...
+
+
 class Call:
     """An invocation that is queued or in flight."""
 
     __slots__ = (
-        "_on_cancel",
+        "_loop",
+        "call_id",
         "cancelled",
         "data",
         "give_up_at",
+        "interruption",
         "is_batch",
+        "is_complete",
         "node",
         "not_before",
         "on_done",
@@ -39,26 +48,37 @@ class Call:
         "retries",
     )
 
-    def __init__(self, path: bytes, data: Bytes, on_done: OnDone, on_cancel: Callable[[Call], None]) -> None:
+    def __init__(self, path: bytes, data: Bytes, on_done: OnDone, loop: CallOwner) -> None:
         self.path = path
         self.data = data
         self.on_done = on_done
         self.on_log: OnLog | None = None
         self.retries = 0
         self.cancelled = False
+        self.is_complete = False
+        # The query of the request that interrupts it, once that is wanted.
+        self.interruption = ""
+        # Known once the response has begun.
+        self.call_id: str | None = None
         # Set when the cluster is first found unavailable.
         self.give_up_at = math.inf
         # For a batch of messages, `on_log` receives the whole response. It prefers `node`, and sets it when it is sent.
         self.is_batch = False
         self.node: Node | None = None
         self.not_before = 0.0
-        self._on_cancel = on_cancel
+        self._loop = loop
 
     def cancel(self) -> None:
         """Cancels the call. This takes no lock, so a finalizer may call it."""
         if not self.cancelled:
             self.cancelled = True
-            self._on_cancel(self)
+            self._loop.cancel(self)
+
+    def interrupt(self, is_recursive: bool) -> None:
+        """Asks the call to stop by itself. This takes no lock either."""
+        if not self.interruption:
+            self.interruption = "graceful" if is_recursive else "graceful&recursive=false"
+            self._loop.interrupt(self)
 
 
 def qualified_name(user: str, function: str) -> str:
@@ -98,7 +118,7 @@ class FrameDecoder:
     """Decodes the response of a call that has a log."""
 
     def __init__(self, call_id: str | None) -> None:
-        self._call_id = call_id
+        self.call_id = call_id
         self._buffer = bytearray()
         self._output = b""
         self.logs: list[bytes] = []
@@ -120,7 +140,7 @@ class FrameDecoder:
                 self._output = payload
             elif kind == b"R":
                 summary = json.loads(payload)
-                self.outcome = CallResult(self._output, summary["result"], self._call_id, summary["node"])
+                self.outcome = CallResult(self._output, summary["result"], self.call_id, summary["node"])
             elif kind == b"E":
                 self.outcome = Response(500, {}, payload).error()
 

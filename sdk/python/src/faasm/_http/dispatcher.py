@@ -21,7 +21,7 @@ from collections.abc import Callable
 from typing import Any
 
 from .._call import CallResult
-from ..errors import CapacityError, FaasmError, NodeLostError, OutOfMemoryError, UnavailableError
+from ..errors import CallCancelledError, CapacityError, FaasmError, NodeLostError, OutOfMemoryError, UnavailableError
 from .call import Call
 from .cluster import CAPACITY_PATIENCE, MAX_IDLE, RECONNECT_PATIENCE, UNAVAILABLE_PATIENCE, Cluster
 from .connection import Connection, ResponseParser
@@ -62,7 +62,7 @@ class Pool:
 
 
 class Dispatcher:
-    """Not thread-safe, except that any thread may append to `queue` and `cancelled`.
+    """Not thread-safe, except that any thread may append to `queue`, `cancelled`, `interrupted` and `aborted`.
 
     It runs no callbacks, but appends them to `ready` with their calls and arguments.
     """
@@ -70,6 +70,11 @@ class Dispatcher:
     def __init__(self, cluster: Cluster, selector: selectors.BaseSelector, max_window: int) -> None:
         self.queue: collections.deque[Call] = collections.deque()
         self.cancelled: collections.deque[Call] = collections.deque()
+        self.interrupted: collections.deque[Call] = collections.deque()
+        # Unlike cancelled calls, these get an outcome.
+        self.aborted: collections.deque[Call] = collections.deque()
+        # Receives an interrupted call once its id is known, with the id of its node.
+        self.send_interruption: Callable[[Call, str | None], None] = lambda call, node: None
         self.ready: collections.deque[tuple[Call | None, Callable[[Any], None], Any]] = collections.deque()
         # When `run_timers` is next due.
         self.timer = math.inf
@@ -97,6 +102,10 @@ class Dispatcher:
         while self.cancelled:
             if connection := self._in_flight.get(self.cancelled.popleft()):
                 self._close(connection)
+        while self.interrupted:
+            self._interrupt(self.interrupted.popleft())
+        while self.aborted:
+            self._abort(self.aborted.popleft())
         self.saturated = False
         queue = self.queue
         while queue:
@@ -112,6 +121,8 @@ class Dispatcher:
             call = queue.popleft()
             if call.not_before > now:
                 self._delay(call, call.not_before)
+            elif call.interruption:
+                self._abort(call)
             elif not call.cancelled:
                 if call.is_batch:
                     if call.node is not None and call.node.up and call.node.is_preferred(now):
@@ -132,6 +143,10 @@ class Dispatcher:
                     self._close(connection)
                 return
             frames = connection.parser.frames
+            if frames and frames.call_id != call.call_id:
+                call.call_id = frames.call_id
+                if call.interruption:
+                    self._interrupt(call)
             if frames and frames.logs:
                 if call.on_log:
                     self.ready.append((call, call.on_log, b"".join(frames.logs)))
@@ -192,6 +207,18 @@ class Dispatcher:
         for pool in self._pools.values():
             for connection in [*pool.idle, *pool.busy]:
                 connection.abandon()
+
+    def _interrupt(self, call: Call) -> None:
+        connection = self._in_flight.get(call)
+        if connection is None or connection.unsent:
+            self._abort(call)
+        elif call.call_id is not None:
+            self.send_interruption(call, connection.node.name)
+
+    def _abort(self, call: Call) -> None:
+        if connection := self._in_flight.get(call):
+            self._close(connection)
+        self._complete(call, CallCancelledError("the call was cancelled"))
 
     def _choose(self, now: float) -> Pool | None:
         """Returns the least busy pool with capacity. Nodes that are not preferred are a last resort."""
@@ -274,8 +301,8 @@ class Dispatcher:
             call.retries -= 1
             call.give_up_at = math.inf
             self.queue.appendleft(call)
-        else:
-            call.data = b""
+        elif not call.is_complete:  # An aborted call may still be in a queue.
+            call.data, call.is_complete = b"", True
             self.ready.append((call, call.on_done, outcome))
 
     def _rejected(self, pool: Pool, call: Call, error: FaasmError, delay: float, now: float) -> None:

@@ -19,9 +19,11 @@ from time import monotonic, sleep
 from typing import Any
 
 from ..errors import CallCancelledError
+from .blocking import BlockingClient
 from .call import Call
 from .cluster import Cluster
 from .dispatcher import Dispatcher
+from .interrupter import Interrupter
 from .interrupts import InterruptGuard
 
 # The background thread takes over when no thread has waited for this long.
@@ -35,13 +37,15 @@ CLOSED = "the connection to the cluster was closed by faasm.shutdown() or by a f
 class EventLoop:
     """The thread-safe interface of a dispatcher."""
 
-    def __init__(self, cluster: Cluster, max_window: int) -> None:
+    def __init__(self, cluster: Cluster, client: BlockingClient, max_window: int) -> None:
         self._selector = selectors.DefaultSelector()
         self._wake_reader, self._wake_writer = socket.socketpair()
         self._wake_reader.setblocking(False)
         self._wake_writer.setblocking(False)
         self._selector.register(self._wake_reader, selectors.EVENT_READ)
         self._dispatcher = Dispatcher(cluster, self._selector, max_window)
+        self._interrupter = Interrupter(client, self._abort)
+        self._dispatcher.send_interruption = self._interrupter.add
         self._guard = InterruptGuard(self.wake)
         # Protects the dispatcher. It is never held during a callback or while blocking.
         self._lock = threading.Lock()
@@ -71,6 +75,15 @@ class EventLoop:
     def cancel(self, call: Call) -> None:
         """Makes the leader close a cancelled call's connection."""
         self._dispatcher.cancelled.append(call)
+        self.wake()
+
+    def interrupt(self, call: Call) -> None:
+        """Makes the leader ask a call to stop, or complete it if it has not been sent."""
+        self._dispatcher.interrupted.append(call)
+        self.wake()
+
+    def _abort(self, call: Call) -> None:
+        self._dispatcher.aborted.append(call)
         self.wake()
 
     def call_soon(self, callback: Callable[[Any], None], argument: object) -> None:
@@ -108,6 +121,7 @@ class EventLoop:
     def close(self) -> None:
         """Fails all calls, and stops the background thread."""
         self._closed = True
+        self._interrupter.close()
         self.wake()
         # The leader may be stuck in a callback.
         is_leader = self._leader.acquire(timeout=CLOSE_TIMEOUT)

@@ -131,7 +131,7 @@ class Sender:
 
     def _request(self, path: bytes, first: int, body: bytes, on_done: OnDone) -> Call:
         path = b"%b&sender=%b&first=%d&ack=%d" % (path, self._id, first, self._acknowledged)
-        call = Call(path, body, on_done, self._loop.cancel)
+        call = Call(path, body, on_done, self._loop)
         call.is_batch, call.node, call.not_before = True, self._node, self._resend_at
         return call
 

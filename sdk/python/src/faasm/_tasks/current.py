@@ -48,6 +48,7 @@ def _nested_runner(backend: Any) -> Runner:
 def _driver_runner(backend: Any) -> Runner:
     from .._driver import _driver
     from .._driver_files.server import FileServer
+    from .._http.loop import CLOSED
     from .deployment.deployer import Deployer
     from .session.copies import Copies
 
@@ -59,6 +60,8 @@ def _driver_runner(backend: Any) -> Runner:
     created.file_server, created.definitions.has_driver_files = file_server, file_server is not None
     DriverWatch(created).start()
     Copies(created, can_restart=not _driver.is_temporary).start()
+    # These run in reverse order.
+    backend.on_close(lambda: created.stop_tasks(CLOSED))
     backend.on_close(created.await_detached_actors)
     return created
 

@@ -210,6 +210,7 @@ class Options:
         if last is None or last[0] != (batch, near, limits):
             # A nested task has the deadline of its tree.
             options = CallOptions(timeout=None if INSIDE else MAX_SECONDS)
+            options.is_interruptible = True
             options.scheduling = self.scheduling.placed(batch, near)
             if limits is not None:
                 _fit(options.scheduling, limits)

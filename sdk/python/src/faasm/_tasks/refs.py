@@ -5,12 +5,14 @@ from __future__ import annotations
 import collections
 import concurrent.futures
 import contextlib
+import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from .._future import Future, poll_until
 from ..errors import InvalidArgumentError, TimedOutError
+from .submission.cancellation import UNWINDING_SECONDS, Cancellation, spares_children
 
 if TYPE_CHECKING:
     from .._backend import Backend
@@ -72,6 +74,11 @@ class ObjectRef(Future[T]):
     dependencies: Dependencies | frozenset[str] = frozenset()
     # For an executor's future, whose `result` always returns the same object: that object, once it is loaded.
     _kept: list[T] | None = None
+    _cancellation = Cancellation.RECURSIVE
+    # After a cancellation: returns the task, if it is still cleaning up.
+    _unwinding: Callable[[], Any] | None = None
+    # The future from which this one has its exception or its cancellation.
+    _source: ObjectRef[Any] | None = None
 
     def result(self, timeout: float | None = None) -> T:
         """Waits for the task, and returns its result or raises its exception. Ctrl-C cancels the task."""
@@ -101,6 +108,28 @@ class ObjectRef(Future[T]):
         except KeyboardInterrupt:
             interrupt([self])
             raise
+        except concurrent.futures.CancelledError:
+            seconds = UNWINDING_SECONDS if timeout is None else min(timeout, UNWINDING_SECONDS)
+            self._backend.wait(lambda: self._unwinding_task() is None, seconds)
+            raise
+
+    def cancel(self) -> bool:
+        """Cancels the task and those that it has submitted. Returns False if it has already completed."""
+        # This is how `asyncio.wrap_future` passes on the cancellation of a coroutine, as in `asyncio.wait_for`.
+        if sys._getframe(1).f_globals.get("__name__") == "asyncio.futures" and not self._ends_with_coroutine():
+            return False
+        if isinstance(source := self._call, ObjectRef):
+            source._cancellation = self._cancellation
+            self._source = source
+        return super().cancel()
+
+    def _ends_with_coroutine(self) -> bool:
+        return self._kept is not None and not self._is_started  # As in a process pool.
+
+    def _unwinding_task(self) -> Any:
+        if self._source is not None:
+            return self._source._unwinding_task()
+        return None if self._unwinding is None else self._unwinding()
 
     def get(self, timeout: float | None = None) -> T:
         """The same as `faasm.get(self)`."""
@@ -117,6 +146,8 @@ class ObjectRef(Future[T]):
 
 def interrupt(futures: Iterable[concurrent.futures.Future[Any]]) -> None:
     """Cancels tasks, and the tasks whose results they are waiting for."""
+    if spares_children():
+        return
     # The last one first, so that no queued task takes the place of a cancelled one.
     stack = list(futures)
     while stack:
@@ -314,8 +345,21 @@ def as_completed(futures: Iterable[F], timeout: float | None = None) -> Iterator
 
 
 def cancel(future: Future[Any], *, force: bool = False, recursive: bool = True) -> bool:
-    """Cancels a task and the tasks that it submitted. Returns False if it has already completed.
+    """Cancels a task. Returns False if it has already completed.
 
-    A running task is aborted at once, so Ray's `force` and `recursive` have no effect.
+    A running task gets a `KeyboardInterrupt`, and is aborted if it has not returned after 10 s.
+
+    Args:
+        future: The task's future.
+        force: Abort the task and those that it has submitted at once, without running `finally` clauses.
+        recursive: If false, the tasks that it has submitted continue.
     """
-    return _checked("cancel", [future])[0].cancel()
+    _checked("cancel", [future])
+    if isinstance(future, ObjectRef):
+        if force:
+            future._cancellation = Cancellation.FORCED
+            if (task := future._unwinding_task()) is not None:
+                task.abort()
+        elif not recursive:
+            future._cancellation = Cancellation.TASK_ONLY
+    return future.cancel()

@@ -146,6 +146,8 @@ class Failure:
     error: Serialized
     summary: str
     traceback: str
+    # Whether the code of a task or a method has raised it, as opposed to a timeout or the death of an actor.
+    is_own: bool = True
 
     def exception(self) -> BaseException:
         """Returns the exception, with its remote traceback as its `__cause__`, and a copy as Ray's `cause`."""

@@ -15,15 +15,19 @@ from collections.abc import AsyncIterator, Iterator
 from typing import TYPE_CHECKING, Any, cast
 
 from .. import _session
+from ..errors import CallCancelledError
 from . import classes, current, environment, protocol_v1, values
 from .inheritance import log_files
 from .overrides import Override
 from .printing import output
 from .protocol import Context, Reply, Request
+from .refs import interrupt
 from .serialization.dependencies import COMMON_MODULES
 from .serialization.encoder import SCALARS, Definitions, Encoder
 from .session import recovery
 from .streams import StreamWriter
+from .submission import cancellation
+from .submission.cancellation import Cancellation
 from .submission.promises import Inbox
 
 if TYPE_CHECKING:
@@ -123,6 +127,24 @@ def enter(context: Context) -> None:
     environment.guard(context)
 
 
+class _Interrupted(BaseException):
+    """The task was cancelled, and has unwound."""
+
+
+def _run_interruptibly(request: Request) -> values.Serialized:
+    try:
+        cancellation.accept()
+        return _run(request)
+    except KeyboardInterrupt:
+        if cancellation.reject() is None:
+            raise
+        raise _Interrupted from None
+    finally:
+        if cancellation.reject() is Cancellation.RECURSIVE and current.existing is not None:
+            interrupt(call.future for call in list(current.existing.method_calls))
+            current.existing.stop_tasks("the task that submitted this one was cancelled")
+
+
 def _run(request: Request) -> values.Serialized:
     enter(request.context)
     if request.promises_key:
@@ -210,7 +232,9 @@ def _serve(data: bytes) -> bytes:
     if request.is_nested:
         output.captured = bytearray()
     try:
-        reply = Reply(_run(request))
+        reply = Reply(_run_interruptibly(request))
+    except _Interrupted:
+        reply = Reply(_encoder(request.origin).failure(CallCancelledError("the task was cancelled"), is_own=False))
     except BaseException as error:  # noqa: BLE001 - The caller re-raises it.
         if isinstance(error, ModuleNotFoundError):
             error.add_note("If a library imports this module only on demand, add its package to requirements=[...]")
@@ -218,8 +242,9 @@ def _serve(data: bytes) -> bytes:
         frames = error.__traceback__
         while frames is not None and frames.tb_next is not None and frames.tb_frame.f_globals is globals():
             frames = frames.tb_next
-        failure = _encoder(request.origin).failure(error.with_traceback(frames))
-        reply = Reply(failure, has_exited=isinstance(error, SystemExit))
+        has_exited = isinstance(error, SystemExit)
+        failure = _encoder(request.origin).failure(error.with_traceback(frames), is_own=not has_exited)
+        reply = Reply(failure, has_exited=has_exited)
     _report_side_effects(reply)
     return protocol_v1.encode_reply(reply) if request.version == protocol_v1.VERSION else reply.encode(request.version)
 

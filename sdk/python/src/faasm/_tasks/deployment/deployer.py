@@ -37,7 +37,7 @@ from .modules import Modules, modules_of_main, standard_modules_of_main
 from .project import Project
 
 if TYPE_CHECKING:
-    from ..._backend import RunningCall
+    from ..._backend import InterruptibleCall
     from ..._call import CallOptions
     from ..._driver_files.server import FileServer
     from ..printing.console import ConsoleReader
@@ -145,8 +145,8 @@ class Deployer:
                     return self._extend(dependencies | {variant, "numpy"}, definitions).deployments[variant]
             return self._extend(dependencies | {variant}, definitions).deployments[variant]
 
-    def start(self, deployment: Deployment, data: bytes, options: CallOptions, events: Any) -> RunningCall:
-        call: RunningCall = self._backend.start(deployment.function, data, options, events.on_done, events.on_log)
+    def start(self, deployment: Deployment, data: bytes, options: CallOptions, events: Any) -> InterruptibleCall:
+        call: InterruptibleCall = self._backend.start(deployment.function, data, options, events.on_done, events.on_log)
         return call
 
     def forget(self, deployment: Deployment) -> bool:

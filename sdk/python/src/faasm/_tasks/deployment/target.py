@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from ..._call import CallOptions
 from ...errors import NotSupportedError
@@ -14,7 +14,7 @@ from ..store import Store, new_prefix
 from ..submission.admission import MIN_TASK_BYTES, Limits
 
 if TYPE_CHECKING:
-    from ..._backend import RunningCall
+    from ..._backend import InterruptibleCall
     from ..printing.console import ConsoleReader
     from ..serialization.dependencies import Dependencies
     from ..values import Definition
@@ -50,7 +50,7 @@ class Target(Protocol):
     def prepare(self, variant: Variant, dependencies: Dependencies) -> Deployment:
         """Returns a function that has the dependencies, deploying it if necessary."""
 
-    def start(self, deployment: Deployment, data: bytes, options: CallOptions, events: Any) -> RunningCall:
+    def start(self, deployment: Deployment, data: bytes, options: CallOptions, events: Any) -> InterruptibleCall:
         """Starts a call of the function that `prepare` chose. `events` has the methods `on_done` and `on_log`."""
 
     def forget(self, deployment: Deployment) -> bool:
@@ -115,12 +115,15 @@ class NestedTarget:
             "set them in the decorator of the nested task, outside any task"
         )
 
-    def start(self, deployment: Deployment, data: bytes, options: CallOptions, events: Any) -> RunningCall:
+    def start(self, deployment: Deployment, data: bytes, options: CallOptions, events: Any) -> InterruptibleCall:
+        keeps_logs = self._backend.keep_logs()
         if not deployment.project:
-            call: RunningCall = self._backend.start_entry(WORKER, data, options, events.on_done)
+            call = self._backend.start_entry(WORKER, data, options, events.on_done)
         else:
             call = self._backend.start(deployment.function, data, options, events.on_done)
-        return call
+        if keeps_logs:
+            call.on_failure_log = events.on_log
+        return cast("InterruptibleCall", call)
 
     def forget(self, deployment: Deployment) -> bool:
         if deployment.variant != self._own.variant:

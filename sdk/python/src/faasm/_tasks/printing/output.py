@@ -1,8 +1,8 @@
 """Carries what tasks print to their caller.
 
 A call has one log for both streams. A task therefore encloses what it writes to stdout in the
-control characters SO and SI. A function cannot read the log of its child, so a nested task returns
-its log in its reply.
+control characters SO and SI. A function can read the log of its child only if that has failed, so
+a nested task also returns its log in its reply.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class _LogWriter(io.RawIOBase):
         marked = _STDOUT_BEGINS + data + _STDOUT_ENDS if self._descriptor == 1 else bytes(data)
         if captured is not None:
             captured.extend(marked)
-        else:
+        if captured is None or type(captured) is bytearray:
             while marked:
                 marked = marked[os.write(self._descriptor, marked) :]
         return len(data)

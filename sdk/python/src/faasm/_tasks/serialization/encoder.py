@@ -448,13 +448,13 @@ class Encoder:
                 return serialized.replacement
             case KnownClass():
                 return self.refer(serialized.load())
-            case Failure(error, summary, text):
-                return Failure(self._forward(error), summary, text)
+            case Failure():
+                return dataclasses.replace(serialized, error=self._forward(serialized.error))
             case list():
                 return [self._forward(part) for part in serialized]
         return serialized
 
-    def failure(self, error: BaseException) -> Failure:
+    def failure(self, error: BaseException, is_own: bool = True) -> Failure:
         """Serializes an exception."""
         text = "".join(traceback.format_exception(error))
         summary = "".join(traceback.format_exception_only(error)).strip()
@@ -463,4 +463,4 @@ class Encoder:
             serialized = self.encode(error) if isinstance(error, Exception) else None
         except Exception as cause:  # noqa: BLE001 - Pickling runs the user's code.
             serialized, summary = None, f"{summary} (the exception could not be sent: {cause})"
-        return Failure(serialized, summary, text)
+        return Failure(serialized, summary, text, is_own)

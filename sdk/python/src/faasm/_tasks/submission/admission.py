@@ -113,6 +113,14 @@ class Admission(Generic[T]):
         """Returns the tasks in flight."""
         return [*self._running, *self._early_running]
 
+    def is_running(self, task: T) -> bool:
+        """Tells whether a task is in flight."""
+        return task in self._running or task in self._early_running
+
+    def has_running(self) -> bool:
+        """Tells whether any task is in flight."""
+        return bool(self._running or self._early_running)
+
     def has_queued(self) -> bool:
         """Tells whether a task has yet to be taken."""
         return bool(self._queues or self._early_queue or self._deferred)

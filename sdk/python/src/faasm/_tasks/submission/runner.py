@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import concurrent.futures
+import contextlib
 import dataclasses
 import functools
 import inspect
@@ -10,6 +11,7 @@ import itertools
 import os
 import threading
 import time
+import traceback
 import types
 import warnings
 import weakref
@@ -18,6 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 from ..._future import Future, weak_callback
 from ..._session import INSIDE
+from ...errors import CallCancelledError
 from .. import values
 from ..environment import DriverEnvironment
 from ..generator import ObjectRefGenerator
@@ -27,6 +30,7 @@ from ..serialization.encoder import Definitions, Encoded, Encoder
 from ..store import LARGE, Stored
 from ..streams import StreamReader
 from .admission import Admission
+from .cancellation import UNWINDING_SECONDS
 from .task import Task
 
 if TYPE_CHECKING:
@@ -42,6 +46,7 @@ _LABEL_CHARACTERS = 28
 # In a chain of tasks that start early, the delays of their polling add up.
 _MAX_PROMISE_DEPTH = 3
 _LAST_CALLS_SECONDS = 10.0
+_MAX_WARNINGS = 1000
 
 
 @dataclasses.dataclass
@@ -81,6 +86,9 @@ class Runner:
         self._environment = DriverEnvironment()
         self._numbers = itertools.count(1)
         self._has_warned_about_scratch = False
+        self._warnings: set[str] = set()
+        # Why no further task may start.
+        self.stop_reason: str | None = None
         # The cluster tells the batches of different parents apart, but not those of different drivers.
         self._label_prefix = "task/" if INSIDE else f"{os.urandom(6).hex()}/"
         self.streams: weakref.WeakSet[StreamReader] = weakref.WeakSet()
@@ -215,6 +223,15 @@ class Runner:
                 stacklevel=1,
             )
 
+    def warn_once(self, text: str) -> None:
+        """Warns about a task that has completed. It is too late for a filter to turn that into an exception."""
+        if text not in self._warnings and len(self._warnings) < _MAX_WARNINGS:
+            self._warnings.add(text)
+            try:
+                warnings.warn(text, RuntimeWarning, stacklevel=1)
+            except RuntimeWarning:
+                traceback.print_exc()
+
     def _enqueue(self, task: Task, after: concurrent.futures.Future[Any] | None) -> None:
         required: list[Any] = [] if after is None else [after]
         promisable: list[Any] = []
@@ -307,6 +324,18 @@ class Runner:
         """Returns the tasks that are in flight."""
         with self._lock:
             return self._admission.running()
+
+    def is_in_flight(self, task: Task) -> bool:
+        """Tells whether an attempt of a task has started and not ended."""
+        return self._admission.is_running(task)
+
+    def stop_tasks(self, reason: str) -> None:
+        """Fails all tasks, and waits while those in flight clean up. Ctrl-C ends the wait."""
+        self.stop_reason = reason
+        for task in reversed(self.running()):
+            task.stop(CallCancelledError(reason))
+        with contextlib.suppress(KeyboardInterrupt):
+            self.backend.wait(lambda: not self._admission.has_running(), UNWINDING_SECONDS)
 
     def outstanding(self) -> list[Task | MethodCall]:
         """Returns the tasks in flight, and the incomplete calls to actors."""

@@ -4,21 +4,26 @@ from __future__ import annotations
 
 import concurrent.futures
 import contextlib
+import functools
 import os
+import time
+import warnings
+import weakref
 from typing import TYPE_CHECKING, Any, cast
 
 from ..._future import Future
 from ..._session import INSIDE
-from ...errors import CallFailedError, LimitExceededError, NodeLostError, NotFoundError, TimedOutError
+from ...errors import CallCancelledError, CallFailedError, LimitExceededError, NodeLostError, NotFoundError, TimedOutError
 from .. import classes, values
 from ..printing.output import LogPrinter
 from ..protocol import Reply, Request
 from ..refs import ObjectRef, SerializedResult
 from ..store import Stored, handle, largest_object
+from .cancellation import GRACE_SECONDS, Cancellation
 from .promises import Outbox
 
 if TYPE_CHECKING:
-    from ..._backend import RunningCall
+    from ..._backend import InterruptibleCall
     from ..._call import CallResult
     from ..options import Options
     from ..serialization.encoder import Encoder, PendingValue
@@ -37,7 +42,8 @@ class Task:
     _attempts = 0
     _redeployments = 0
     _is_aborted = False
-    call: RunningCall | None = None
+    _interrupted_at: float | None = None
+    call: InterruptibleCall | None = None
     outbox: Outbox | None = None
     stream: StreamReader | None = None
     # The incomplete futures that it needs in order to start, and those that it can be promised.
@@ -55,7 +61,32 @@ class Task:
         self._runner = runner
 
     def cancel(self) -> None:
-        """Is called when the future is cancelled."""
+        """Is called when the future is cancelled. An interrupted attempt stays in flight until it has returned."""
+        call, cancellation = self.call, self.future._cancellation
+        if call is None or cancellation is Cancellation.FORCED:
+            self.abort()
+        elif self._runner.backend.has_supervision():
+            self._interrupted_at = time.monotonic()
+            self.future._unwinding = functools.partial(_if_in_flight, weakref.ref(self))
+            call.interrupt(is_recursive=cancellation is Cancellation.RECURSIVE)
+        else:
+            self.abort()
+            text = "a cancelled task is aborted with all its tasks, and without running `finally` clauses"
+            warnings.warn(f"{text}, until `faasm upgrade finalize` has completed the upgrade", RuntimeWarning, 1)
+
+    def stop(self, error: Exception) -> None:
+        """Fails the future, and interrupts the attempt."""
+        try:
+            self.future._reject(error)
+        except concurrent.futures.InvalidStateError:
+            return  # It has completed meanwhile.
+        if not self._runner.backend.has_supervision():
+            self.abort()
+        elif not self.future.cancelled():
+            self.cancel()
+
+    def abort(self) -> None:
+        """Ends the attempt at once."""
         call, self.call = self.call, None
         if call is not None:
             call.cancel()
@@ -64,11 +95,14 @@ class Task:
         if self._printer is not None:
             self._printer.finish()
         self._runner.release(self)
+        self._runner.backend.notify()
 
     def start(self) -> None:
         """Starts an attempt, or fails the future."""
         target, encoder = self._runner.target, self.encoder
         try:
+            if self._runner.stop_reason is not None:
+                raise CallCancelledError(self._runner.stop_reason)
             if encoder.pending:
                 self._fill_arguments()
             self.request.deployment = target.prepare(self.options.variant, encoder.dependencies)
@@ -93,7 +127,7 @@ class Task:
         else:
             if self.future._call is None:  # Another thread has completed or cancelled the future meanwhile.
                 if self.future.cancelled() or self._is_aborted:
-                    self.cancel()
+                    self.abort()
                 self.call = None
 
     def is_argument(self, value: PendingValue) -> bool:
@@ -122,8 +156,7 @@ class Task:
         self._is_aborted = True
         with contextlib.suppress(concurrent.futures.InvalidStateError):  # It has completed meanwhile.
             self.future._reject(error)
-        self.cancel()
-        self._runner.backend.notify()
+        self.abort()
 
     def on_required(self, _: object) -> None:
         """Receives a completed future that the task needs in order to start."""
@@ -165,7 +198,8 @@ class Task:
                 reply = self._read_reply(outcome)
                 if type(reply.outcome) is values.Failure:
                     error = self._task_error(reply.outcome)
-                    is_retryable = reply.has_exited or isinstance(error, self.options.retry_exceptions)
+                    is_covered = reply.outcome.is_own and isinstance(error, self.options.retry_exceptions)
+                    is_retryable = reply.has_exited or is_covered
                     is_retried = is_retryable and self._count_retry()
                     if self.stream is not None:
                         self.stream.has_raised = not is_retried and not reply.has_exited
@@ -181,6 +215,10 @@ class Task:
         if self._printer is not None:
             self._printer.finish()
         self.call = None
+        if self._interrupted_at is not None:
+            self._runner.release(self)
+            self._report_unwinding(outcome, time.monotonic() - self._interrupted_at)
+            return
         if is_retried:
             self._runner.release(self, requeue=True)
             return
@@ -189,8 +227,16 @@ class Task:
                 self.future._resolve(value)
             else:
                 self.future._reject(error)
+        except concurrent.futures.InvalidStateError:
+            if self._runner.stop_reason is None:
+                raise
         finally:
             self._runner.release(self)
+
+    def _report_unwinding(self, outcome: CallResult | Exception, seconds: float) -> None:
+        if isinstance(outcome, CallCancelledError) and seconds >= GRACE_SECONDS:
+            text = f"a cancelled task was aborted after {GRACE_SECONDS:g} s, so its `finally` clauses may not have run"
+            self._runner.warn_once(text)
 
     def _count_retry(self) -> bool:
         self._attempts += 1
@@ -237,6 +283,11 @@ class Task:
             if seconds := reply.load_times.get(entry.definition.digest):
                 target.observe(entry.definition, seconds, self.options.variant, may_block=False)
         return reply
+
+
+def _if_in_flight(reference: weakref.ref[Task]) -> Task | None:
+    task = reference()
+    return task if task is not None and task._runner.is_in_flight(task) else None
 
 
 def load_result(serialized: values.Serialized) -> Any:
