@@ -91,6 +91,8 @@ class Future(concurrent.futures.Future[T]):
     _promise_depth = 0
     # Whether a coroutine that awaits it gets the `CancelledError` of `concurrent.futures`, and never cancels it.
     _is_shielded = False
+    # Whether something has announced that it will read the outcome.
+    _is_expected = False
 
     def __init__(self, backend: Backend) -> None:
         super().__init__()
@@ -187,6 +189,7 @@ class Future(concurrent.futures.Future[T]):
 
     def _expect_result(self) -> None:
         """Announces that the result will be read."""
+        self._is_expected = True
 
     def _resolve(self, value: T) -> None:
         """Sets the result, unless the future was cancelled."""

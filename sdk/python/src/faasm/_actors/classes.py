@@ -28,7 +28,7 @@ from .errors import ActorAlreadyExistsError
 from .handles import ActorHandle, connected
 from .method_call import MethodCall
 from .options import NATIVE_OPTIONS, ActorOptions, methods_of
-from .protocol import CREATE, READY, VERSION, ActorInfo, Message, Spec
+from .protocol import CREATE, VERSION, ActorInfo, Message, Spec
 from .staleness import SentVariables
 
 T = TypeVar("T")
@@ -101,7 +101,7 @@ class ActorClass(Generic[T]):
         handle._faasm_is_only = not (INSIDE or options.name or options.is_detached)
         if spec.info.is_durable and not INSIDE:
             mailbox.variables = SentVariables(current, task, spec.info.class_name)
-        mailbox.send(READY)
+        mailbox.construct()
         return handle
 
     def _emulated(self) -> emulation.ActorClass:
@@ -206,7 +206,7 @@ def kill(actor: Any, *, no_restart: bool = True) -> None:
     if not no_restart and mailbox.info.max_restarts:
         mailbox.restart()
         return
-    actor._faasm_is_only = False
+    actor._faasm_is_only, mailbox.is_killed = False, True
     # A creation that is in flight would arrive after the deletion.
     if (created := mailbox.created) is not None and (created._is_started or not created.cancel()):
         Future.exception(created)

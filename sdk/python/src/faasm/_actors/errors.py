@@ -12,6 +12,9 @@ from ..errors import CapacityError, FaasmError, NotFoundError, UnavailableError
 class RayActorError(FaasmError):
     """A call failed because of its actor, and not because its method raised an exception."""
 
+    # Whether the call itself has ended the actor on purpose.
+    is_exit = False
+
 
 class ActorDiedError(RayActorError, NotFoundError):
     """The actor was killed, has exited, or could not be constructed."""
@@ -35,7 +38,10 @@ class ActorExit(BaseException):
 
 @functools.lru_cache(maxsize=64)
 def _died_as(kind: type) -> Any:
-    members = {"__reduce__": lambda self: (died_of, (self.detail, self.cause)), "__str__": lambda self: self.detail}
+    members = {
+        "__reduce__": lambda self: (died_of, (self.detail, self.cause), {"is_exit": self.is_exit}),
+        "__str__": lambda self: self.detail,
+    }
     return type(ActorDiedError.__name__, (ActorDiedError, kind), {**members, "__module__": __name__})
 
 

@@ -21,7 +21,7 @@ from .delegation import delegate_for
 from .mailbox import Mailbox, mailbox_of
 from .method_call import MethodCall
 from .options import MethodOptions
-from .protocol import RELEASE, ActorInfo, Message
+from .protocol import RELEASE, TERMINATE, ActorInfo, Message
 from .saving import freeze_message
 
 T = TypeVar("T")
@@ -149,6 +149,9 @@ class ActorMethod:
         """Calls the method after this process's earlier calls to the actor, and returns its future."""
         call, task = self._call(args, kwargs), self._options.task
         mailbox = call.mailbox
+        call.is_reported = self._name != TERMINATE
+        if mailbox.runner.may_abandon_calls:
+            call.message = call.message._replace(token=mailbox.runner.new_token())
         if mailbox.runner.last_mailbox is not mailbox:
             mailbox.runner.turn_to(mailbox)
         if mailbox.calls:
@@ -169,6 +172,7 @@ class ActorMethod:
         call = self._call(args, kwargs)
         call.message = call.message._replace(is_one_way=True)
         if not _session.INSIDE:
+            call.is_reported = True
             call.mailbox.submit(call)
             return
         if self._handle._faasm_created is not None:

@@ -45,6 +45,9 @@ class Mailbox:
         self.is_detached = is_detached(info.key)
         self.session = runner.target.store().prefix if runner.target.has_driver else ""
         self.created: ObjectRef[None] | None = None
+        # Keeps the exception of a constructor from being printed before a call can raise it.
+        self.constructed: ObjectRef[None] | None = None
+        self.is_killed = False
         self.variables: SentVariables | None = None
         # Other processes may have a handle.
         self.is_shared = info.name is not None
@@ -113,6 +116,13 @@ class Mailbox:
     def send(self, method: str) -> ObjectRef[Any]:
         """Calls one of the methods that every actor has."""
         return self.submit(MethodCall(self, Message(method, session=self.session)))
+
+    def construct(self) -> None:
+        """Has a new actor run its constructor."""
+        call = MethodCall(self, Message(READY, session=self.session))
+        call.is_reported = True
+        self.constructed = call.future
+        self.submit(call)
 
     def send_now(self, method: str, *args: Any) -> ObjectRef[Any]:
         """Like `send`, but overtakes the calls that are held back, since those may depend on it."""

@@ -13,6 +13,7 @@ from .._fingerprint import ATOMS
 from .._future import Future
 from .._session import INSIDE
 from .._tasks import classes, values
+from .._tasks.errors import RemoteTraceback
 from .._tasks.refs import ObjectRef
 from .._tasks.serialization.dependencies import packages_of
 from .._tasks.session.actor_cleanup import session_of
@@ -46,6 +47,8 @@ class MethodCall:
     timeout: float | None = None
     # The actor has replied with a ticket.
     is_late = False
+    # Whether an exception that nothing reads is printed. The package's own calls may fail unnoticed.
+    is_reported = False
 
     def __init__(self, mailbox: Mailbox, message: Message, encoder: Encoder | None = None) -> None:
         self.mailbox, self.message, self.encoder = mailbox, message, encoder or mailbox.empty_encoder
@@ -82,7 +85,7 @@ class MethodCall:
     def fail(self, error: BaseException) -> None:
         """Completes a call that has no attempt in flight."""
         self.call = None
-        self.future._reject(error)
+        self._reject(error)
         self.mailbox.finish(self)
         self.mailbox.runner.backend.notify()
 
@@ -172,7 +175,23 @@ class MethodCall:
         elif isinstance(error, concurrent.futures.CancelledError):
             self.future.cancel()
         else:
-            self.future._reject(error)
+            self._reject(error)
+
+    @property
+    def token(self) -> str:
+        """Identifies the call, unless its caller collects all outcomes."""
+        return self.message.token
+
+    def _reject(self, error: BaseException) -> None:
+        mailbox, message = self.mailbox, self.message
+        if self.is_reported and message.method != READY and mailbox.constructed is not None:
+            mailbox.constructed._observe()  # If the constructor has failed, this call has its exception too.
+        is_intended = isinstance(error, RayActorError) and (mailbox.is_killed or error.is_exit)
+        is_printed_by_actor = message.is_one_way and isinstance(error.__cause__, RemoteTraceback)
+        if self.is_reported and not (is_intended or is_printed_by_actor):
+            method = "__init__" if message.method == READY else message.method
+            mailbox.runner.unread_errors.watch(self.future, f"{mailbox.info.class_name}.{method}", error)
+        self.future._reject(error)
 
     def _read_reply(self, reply: Reply) -> tuple[Any, BaseException | None]:
         target = self.mailbox.runner.target

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import atexit
 import contextlib
+import copy
 import dataclasses
 import inspect
 import os
@@ -15,6 +16,7 @@ import time
 import traceback
 import types
 from collections.abc import Awaitable, Callable
+from concurrent.futures import CancelledError
 from typing import Any, NoReturn, cast
 
 import _faasm
@@ -28,6 +30,7 @@ from .._tasks import classes, current, store, values, worker
 from .._tasks.errors import RemoteError
 from .._tasks.options import exception_types
 from .._tasks.printing import output
+from .._tasks.printing.abandoned_calls import record_failure
 from .._tasks.printing.console import ConsoleWriter
 from .._tasks.serialization.encoder import SCALARS, Encoder
 from .._tasks.session.actor_cleanup import spec_key
@@ -76,6 +79,7 @@ class Resident:
         worker.adopt(spec.request)
         self.backend.releases_calls = True
         self.runner = current.runner()
+        self.runner.may_abandon_calls = False
         if self.info.is_durable:
             os._exit = self._crash  # type: ignore[assignment]
 
@@ -203,7 +207,10 @@ class Resident:
             return self.death
         if self.is_exiting or (isinstance(error, SystemExit) and not error.code and self.is_last_life()):
             self._shut_down()
-            return _with_status(self.die("has exited"), error)
+            # A copy, because later calls raise the original, and are lost.
+            exit_error = _with_status(copy.copy(self.die("has exited")), error)
+            vars(exit_error)["is_exit"] = True
+            return exit_error
         if self.is_last_life():
             return _with_status(self.die("has died: its process exited"), error)
         if not self.info.is_durable:
@@ -285,16 +292,22 @@ class Resident:
     def failure(self, message: Message, error: BaseException) -> bytes:
         """Encodes an exception, with a traceback that starts at the method."""
         frames = error.__traceback__
+        # An error that reports the fate of the actor has not been raised here, unless it is `death`.
+        is_own = frames is not None and error is not self.death
         while frames is not None and frames.tb_frame.f_code.co_filename.startswith(_OWN_FILES):
             frames = frames.tb_next
-        failure = self._encoder(message).failure(error.with_traceback(frames))
+        failure = self._encoder(message).failure(error.with_traceback(frames), is_own)
         if message.is_one_way:
             print(failure.traceback, end="", file=sys.stderr)
+        elif message.token and not (getattr(error, "is_exit", False) or isinstance(error, CancelledError)):
+            name = f"{self.info.class_name}.{message.method}"
+            record_failure(self.backend, message.session, message.token, name, error, failure.traceback)
         return self._encode(failure, [])
 
     def _encode(self, outcome: values.Serialized | Late, created: list[store.Stored]) -> bytes:
         if worker.driver_files is not None:
             worker.driver_files.write_back()
+        self.runner.unread_errors.report_held()
         reply = Reply(outcome, self.console.finish_call(), values.compiled)
         if values.load_times:
             values.cache_bytecode(values.compiled)

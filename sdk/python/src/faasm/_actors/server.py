@@ -124,7 +124,7 @@ def _reject() -> bytes:
     delete_value(_session.backend(), spec_key(key))
     _faasm.actor_delete()
     error = ActorDiedError(f"the actor {key} has exited or lost its node, and has no restarts left")
-    return Reply(values.Failure(values.Pickled(pickle.dumps(error, 5)), str(error), "")).encode()
+    return Reply(values.Failure(values.Pickled(pickle.dumps(error, 5)), str(error), "", is_own=False)).encode()
 
 
 def _serve_with_environment(resident: Resident, message: Message) -> bytes:

@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 
 from .. import _session
 from .deployment.target import NestedTarget
+from .printing.abandoned_calls import AbandonedCalls
 from .protocol import Context, Deployment
 from .refs import ObjectRef
 from .submission.runner import Runner
@@ -40,6 +41,8 @@ def _nested_runner(backend: Any) -> Runner:
     target = NestedTarget(backend, deployment, context)
     created = Runner(backend, target)
     created.parent = context
+    created.unread_errors.are_ignored = bool(context and context.ignores_unread_errors)
+    created.may_abandon_calls = target.has_driver and not created.unread_errors.are_ignored
     target.on_prepare = FunctionWatch(created, has_driver=bool(deployment and deployment.project)).arm
     atexit.register(finish, created, backend)
     return created
@@ -58,9 +61,12 @@ def _driver_runner(backend: Any) -> Runner:
     deployer.running, deployer.recent = created.running, created.definitions.recent
     created.module_variables = deployer.module_variables
     created.file_server, created.definitions.has_driver_files = file_server, file_server is not None
-    DriverWatch(created).start()
+    abandoned_calls = AbandonedCalls(backend, deployer.store().prefix, created.unread_errors)
+    DriverWatch(created, abandoned_calls).start()
     Copies(created, can_restart=not _driver.is_temporary).start()
     # These run in reverse order.
+    backend.on_close(created.unread_errors.report_all)
+    backend.on_close(abandoned_calls.report_new)
     backend.on_close(lambda: created.stop_tasks(CLOSED))
     backend.on_close(created.await_detached_actors)
     return created

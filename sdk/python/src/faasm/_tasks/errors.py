@@ -23,3 +23,6 @@ class RemoteError(FaasmError):
 
 class RemoteTraceback(Exception):
     """The `__cause__` of an exception that a task raised. Its text is the task's traceback."""
+
+    # As in `values.Failure`.
+    is_own = False

@@ -101,12 +101,12 @@ class Executor(concurrent.futures.Executor):
             raise RuntimeError("cannot schedule new futures after shutdown")
         gate = None if self._limit is None else Gate()
         future = runner().submit(self._initialize_first(function), args, kwargs, options, gate)
-        future._kept = []
         with self._lock:
             self._futures[future] = None
             if gate is not None:
                 self._gates[future] = gate
         future.add_done_callback(self._on_done)
+        future._kept = []
         self._open_gates()
         return future
 

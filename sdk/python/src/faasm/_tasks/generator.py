@@ -126,6 +126,7 @@ class ObjectRefGenerator(ObjectRef[list[T]]):
     def _expect_result(self) -> None:
         if self._stream.position > 0:
             raise InvalidArgumentError("cannot get all items of a generator task after iterating over some")
+        self._task._expect_result()
         if self.done():
             self._stream.position = COLLECT
         else:
@@ -142,7 +143,9 @@ class ObjectRefGenerator(ObjectRef[list[T]]):
 
     def exception(self, timeout: float | None = None) -> BaseException | None:
         """Waits for the task, and returns its exception, if any."""
-        return super().exception(timeout) if self._stream.position == COLLECT else Future.exception(self, timeout)
+        error = super().exception(timeout) if self._stream.position == COLLECT else Future.exception(self, timeout)
+        self._observe()
+        return error
 
     def add_done_callback(self, fn: Callable[[Any], object]) -> None:
         """Calls a function when the task completes, also if nothing else refers to this object by then."""
@@ -151,11 +154,11 @@ class ObjectRefGenerator(ObjectRef[list[T]]):
         super().add_done_callback(fn)
 
 
-def _copy_outcome(source: Future[Any], target: Future[Any]) -> None:
+def _copy_outcome(source: ObjectRef[Any], target: ObjectRef[Any]) -> None:
     if source.cancelled():
         target.cancel()
     elif (error := Future.exception(source)) is not None:
-        target._reject(error)
+        target._reject_like(source, error)
     else:
         target._resolve(None)
 

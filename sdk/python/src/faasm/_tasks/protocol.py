@@ -129,6 +129,11 @@ class Request:
             )
         return cls(function, args, kwargs, Context(*context), Deployment(*deployment), *others, version=version)
 
+    @property
+    def attempt_token(self) -> str:
+        """Identifies this attempt, unless there is no token."""
+        return self.token and f"{self.token}.{self.attempt}"
+
     def stored(self) -> list[Stored]:
         """Returns the stored objects that it refers to."""
         return list(stored_in(self.function, self.context.overrides, *self.args, *self.kwargs.values()))

@@ -16,6 +16,7 @@ from .submission.cancellation import UNWINDING_SECONDS, Cancellation, spares_chi
 
 if TYPE_CHECKING:
     from .._backend import Backend
+    from .printing.unread_errors import UnreadError
     from .serialization.dependencies import Dependencies
 
 T = TypeVar("T")
@@ -79,6 +80,9 @@ class ObjectRef(Future[T]):
     _unwinding: Callable[[], Any] | None = None
     # The future from which this one has its exception or its cancellation.
     _source: ObjectRef[Any] | None = None
+    # Prints the exception, unless it is observed: read, passed on, or no longer wanted.
+    _unread: UnreadError | None = None
+    _is_observed = False
 
     def result(self, timeout: float | None = None) -> T:
         """Waits for the task, and returns its result or raises its exception. Ctrl-C cancels the task."""
@@ -94,6 +98,7 @@ class ObjectRef(Future[T]):
     def exception(self, timeout: float | None = None) -> BaseException | None:
         """Waits for the task, and returns what `result` would raise. To know that, it fetches a large result."""
         error = super().exception(timeout)
+        self._observe()
         try:
             if error is None and type(value := self._stored()) is SerializedResult:
                 value.check()
@@ -112,6 +117,29 @@ class ObjectRef(Future[T]):
             seconds = UNWINDING_SECONDS if timeout is None else min(timeout, UNWINDING_SECONDS)
             self._backend.wait(lambda: self._unwinding_task() is None, seconds)
             raise
+        except BaseException as error:
+            if error is self._exception:
+                self._observe()
+            raise
+
+    def _observe(self) -> None:
+        """Keeps the exception from being printed."""
+        self._is_observed = True
+        if self._unread is not None:
+            self._unread.dismiss()
+        if self._source is not None:
+            self._source._observe()
+
+    def _reject_like(self, source: ObjectRef[Any], error: BaseException) -> None:
+        """Sets the exception of another future, which reading this one then observes too."""
+        self._source = source
+        self._reject(error)
+
+    def add_done_callback(self, fn: Callable[[Any], object]) -> None:
+        """Calls a function with this future when it completes."""
+        if self._kept is not None:
+            self._observe()  # A library such as Dask drives the executor, and raises only the first exception.
+        super().add_done_callback(fn)
 
     def cancel(self) -> bool:
         """Cancels the task and those that it has submitted. Returns False if it has already completed."""
@@ -121,6 +149,7 @@ class ObjectRef(Future[T]):
         if isinstance(source := self._call, ObjectRef):
             source._cancellation = self._cancellation
             self._source = source
+        self._observe()
         return super().cancel()
 
     def _ends_with_coroutine(self) -> bool:
@@ -153,8 +182,16 @@ def interrupt(futures: Iterable[concurrent.futures.Future[Any]]) -> None:
     while stack:
         future = stack.pop()
         upstream = getattr(future, "_upstream", ())
-        if not future.done() and future.cancel():
+        if future.done():
+            _observe([future])
+        elif future.cancel():
             stack.extend(upstream)
+
+
+def _observe(futures: Iterable[concurrent.futures.Future[Any]]) -> None:
+    for future in futures:
+        if isinstance(future, ObjectRef):
+            future._observe()
 
 
 def split(whole: ObjectRef[Any], count: int) -> list[ObjectRef[Any]]:
@@ -169,7 +206,7 @@ def split(whole: ObjectRef[Any], count: int) -> list[ObjectRef[Any]]:
             if future.cancelled():
                 part.cancel()
             elif error is not None:
-                part._reject(error)
+                part._reject_like(future, error)
             else:
                 part._resolve(results[index])
         incomplete.clear()
@@ -229,10 +266,10 @@ def get(futures: Any, timeout: float | None = None) -> Any:
         return futures.result() if timeout is None else get([futures], timeout)[0]
     items = _checked("get", futures)
     deadline = None if timeout is None else time.monotonic() + timeout
+    results: list[Any] = []
     try:
         for future in items:
             future._expect_result()
-        results = []
         for future in items:
             if deadline is not None and not future._backend.wait(future.done, max(0, deadline - time.monotonic())):
                 unfinished = sum(not item.done() for item in items)
@@ -241,6 +278,13 @@ def get(futures: Any, timeout: float | None = None) -> Any:
         return results
     except KeyboardInterrupt:
         interrupt(items)
+        raise
+    except Exception:
+        if items[len(results)].done():
+            _observe(items)  # The caller learns of the first exception, which stands for the others.
+        else:
+            for future in items:
+                future._is_expected = False
         raise
 
 

@@ -154,7 +154,9 @@ class Failure:
         error = self._load()
         if "cause" not in dir(error) and not hasattr(type(error), "__getattr__"):
             vars(error)["cause"] = self._load()  # The exception itself would make a reference cycle.
-        object.__setattr__(error, "__cause__", RemoteTraceback("\n" + self.traceback.rstrip()))
+        remote_traceback = RemoteTraceback("\n" + self.traceback.rstrip())
+        remote_traceback.is_own = self.is_own
+        object.__setattr__(error, "__cause__", remote_traceback)
         return error
 
     def _load(self) -> BaseException:

@@ -19,7 +19,7 @@ from ..errors import CallCancelledError
 from . import classes, current, environment, protocol_v1, values
 from .inheritance import log_files
 from .overrides import Override
-from .printing import output
+from .printing import abandoned_calls, output
 from .protocol import Context, Reply, Request
 from .refs import interrupt
 from .serialization.dependencies import COMMON_MODULES
@@ -245,6 +245,10 @@ def _serve(data: bytes) -> bytes:
         has_exited = isinstance(error, SystemExit)
         failure = _encoder(request.origin).failure(error.with_traceback(frames), is_own=not has_exited)
         reply = Reply(failure, has_exited=has_exited)
+        has_reader = request.deployment.project and not request.context.ignores_unread_errors
+        if request.is_nested and request.token and has_reader:
+            backend, prefix, name = _session.backend(), request.deployment.key_prefix, "a nested task"
+            abandoned_calls.record_failure(backend, prefix, request.attempt_token, name, error, failure.traceback)
     _report_side_effects(reply)
     return protocol_v1.encode_reply(reply) if request.version == protocol_v1.VERSION else reply.encode(request.version)
 

@@ -1,4 +1,5 @@
-"""What appears on the driver's streams.
+"""What a driver shows of its tasks and actors.
 
-`output` forwards what a task prints, and `console` what an actor prints. `progress` draws the bar of a map.
+`output` carries what tasks print, and `console` what actors print. `unread_errors` and `abandoned_calls` print the
+exceptions that nothing reads. `progress` draws the progress of deployments and maps.
 """

@@ -14,16 +14,14 @@ import time
 from typing import Any
 
 from ...errors import FaasmError, NotFoundError
-from ..submission.channel import read_value
+from .appended_value import MAX_BYTES, AppendedValueReader
 from .output import LogPrinter
 
 _KEY = "actor-output"
 _POLL_SECONDS = 0.2
 # An append takes a round trip to the replicas. Beyond a burst, lines are collected for this interval.
 _BURST, _APPEND_SECONDS = 20, 0.02
-_APPEND_BYTES = 256 << 10
-# The driver empties the value at the first size. If it has exited, actors stop appending at the second.
-_EMPTY_AT, _MAX_BYTES = 256 << 10, 8 << 20
+_APPEND_BYTES = _DELETE_AT = 256 << 10
 
 
 class ConsoleWriter:
@@ -67,7 +65,7 @@ class ConsoleWriter:
     def _has_capacity(self) -> bool:
         if self._unchecked_bytes >= _APPEND_BYTES:
             with contextlib.suppress(NotFoundError):
-                if self._backend.state_size(self.prefix + _KEY) >= _MAX_BYTES:
+                if self._backend.state_size(self.prefix + _KEY) >= MAX_BYTES:
                     return False
             self._unchecked_bytes = 0
         return True
@@ -87,10 +85,8 @@ class ConsoleReader:
 
     def __init__(self, backend: Any, prefix: str) -> None:
         self._backend = backend
-        self._key = prefix + _KEY
-        self._offset = 0
+        self._reader = AppendedValueReader(backend, prefix + _KEY, self._print, _DELETE_AT)
         self._printer = LogPrinter()
-        self._lock = threading.RLock()
         self._is_started = False
         self._closed = threading.Event()
 
@@ -106,18 +102,10 @@ class ConsoleReader:
 
     def print_new(self) -> None:
         """Prints what has been appended. After a failure, the next poll does."""
-        with self._lock, contextlib.suppress(FaasmError):
-            self._print(read_value(self._backend, self._key, self._offset))
-            if self._offset >= _EMPTY_AT and self._backend.state_delete_if(self._key, self._print_rest):
-                self._offset = 0
-
-    def _print_rest(self, value: bytes) -> bool:
-        self._print(value[self._offset :])
-        return True
+        self._reader.read_new()
 
     def _print(self, data: bytes) -> None:
-        self._offset += len(data)
-        if data and self._backend.log_to_driver:
+        if self._backend.log_to_driver:
             self._printer.feed(data)
 
     def close(self) -> None:

@@ -88,11 +88,16 @@ class LogPrinter:
 
 
 def _print(name: str, data: bytes) -> None:
-    stream = getattr(sys, name)
-    if data and stream is not None:
+    if data:
+        print_text(getattr(sys, name), data.decode("utf-8", "replace"))
+
+
+def print_text(stream: Any, text: str) -> None:
+    """Prints text from the cluster, without the characters that would control a terminal."""
+    if stream is not None:
         progress.erase()
         try:
-            stream.write(printable(data.decode("utf-8", "replace"), stream))
+            stream.write(printable(text, stream))
             stream.flush()
         except (OSError, ValueError):
             pass  # The stream is closed, as with `| head`. That must not fail the task.

@@ -430,7 +430,9 @@ class Encoder:
         except concurrent.futures.CancelledError as cancelled:
             error = cancelled
         if error is not None:
-            return self.failure(error)
+            if isinstance(future, ObjectRef):
+                future._observe()
+            return self.failure(error, is_own=getattr(error.__cause__, "is_own", False))
         result = future._stored() if isinstance(future, ObjectRef) else future.result()
         return self._forward(result.serialized) if type(result) is SerializedResult else self.encode(result)
 

@@ -51,6 +51,7 @@ def _results(
         size = options.max_in_flight or max(_MIN_WINDOW, per_core * target.limits().cores)
         for item in itertools.islice(inputs, max(0, size - len(window))):
             future = submit(item)
+            future._is_expected = True
             window[future] = None
             if not options.order_outputs:
                 completions.watch(future)

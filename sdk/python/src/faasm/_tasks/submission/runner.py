@@ -24,6 +24,8 @@ from ...errors import CallCancelledError
 from .. import values
 from ..environment import DriverEnvironment
 from ..generator import ObjectRefGenerator
+from ..printing import abandoned_calls
+from ..printing.unread_errors import UnreadErrors, are_ignored_by_environment
 from ..protocol import Context, Request
 from ..refs import ObjectRef
 from ..serialization.encoder import Definitions, Encoded, Encoder
@@ -86,6 +88,10 @@ class Runner:
         self._environment = DriverEnvironment()
         self._numbers = itertools.count(1)
         self._has_warned_about_scratch = False
+        self.unread_errors = UnreadErrors(backend)
+        # In a task, a call may outlive its caller. An actor collects all outcomes.
+        self.may_abandon_calls = False
+        self._token_prefix = os.urandom(8).hex()
         self._warnings: set[str] = set()
         # Why no further task may start.
         self.stop_reason: str | None = None
@@ -107,6 +113,10 @@ class Runner:
         encoder = Encoder(self.definitions)
         encoder.shares = True
         return encoder
+
+    def new_token(self) -> str:
+        """Returns a text that identifies a call."""
+        return f"{self._token_prefix}-{next(self._numbers)}"
 
     def turn_to(self, mailbox: Mailbox | None) -> None:
         """Announces a call to another actor than the last one, or a task."""
@@ -155,6 +165,8 @@ class Runner:
             options.scheduling.warn_about_lowering(request.context.node_cores)
         request.function, request.num_returns = self._encode_function(function, encoder), options.num_returns
         request.stores_result = options.stores_result
+        if options.retries or self.may_abandon_calls:
+            request.token = self.new_token()
         label = self._label_prefix + (options.label or label_of(function))[-_LABEL_CHARACTERS:]
         task = Task(self, options, encoder, request, label)
         for upstream in encoder.pending or ():
@@ -186,6 +198,7 @@ class Runner:
             return self.parent or Context()
         context = self._environment.new_context()
         context.has_objects = self.backend.has_scheduling()
+        context.ignores_unread_errors = are_ignored_by_environment()
         context.namespace = getattr(self.backend, "namespace", "")
         limits = self.target.limits()
         context.node_cores, context.cluster_memory = limits.node_cores, limits.memory
@@ -360,9 +373,17 @@ class Runner:
     def detach(self) -> None:
         """Lets the remaining tasks of a function continue without it."""
         self.backend.wait(self._is_detached)
+        if self.outstanding():
+            self.backend.poll(bool)  # The calls that have completed may have printed, or have failed.
+            self.backend.wait(self._is_detached)
         for stream in set(self.streams) - {task.stream for task in self.outstanding()}:
             stream.close()
         self.target.store().retained.update(stored.key for stored in self.borrowed())
+        self.unread_errors.report_all()
+        if self.may_abandon_calls:
+            self.may_abandon_calls = False
+            tokens = [call.token for call in self.outstanding() if call.token and not call.future._is_observed]
+            abandoned_calls.record_abandoned(self.backend, self.target.store().prefix, tokens)
 
     def _is_detached(self) -> bool:
         for task in self.outstanding():

@@ -15,6 +15,7 @@ from ..._future import Future
 from ..._session import INSIDE
 from ...errors import CallCancelledError, CallFailedError, LimitExceededError, NodeLostError, NotFoundError, TimedOutError
 from .. import classes, values
+from ..errors import RemoteTraceback
 from ..printing.output import LogPrinter
 from ..protocol import Reply, Request
 from ..refs import ObjectRef, SerializedResult
@@ -111,13 +112,14 @@ class Task:
             near = largest_object(values.stored_in(*self.request.args, *self.request.kwargs.values()))
             self.request.context.has_actors = target.has_actors()
             self.request.origin = classes.origin
+            self.request.attempt = self._attempts
             data = self.request.encode()
             self.future._is_started = True
             options = self.options.call(self._batch, near, target.limits())
             self.call = target.start(self.request.deployment, data, options, self)
         except BaseException as error:
             if isinstance(error, Exception) and not isinstance(error, concurrent.futures.CancelledError):
-                self.future._reject(error)
+                self._fail(error)
             else:
                 self.future.cancel()
             self._runner.release(self)
@@ -129,6 +131,20 @@ class Task:
                 if self.future.cancelled() or self._is_aborted:
                     self.abort()
                 self.call = None
+
+    @property
+    def name(self) -> str:
+        """Describes the task in a message."""
+        return f"the task {self._batch.partition('/')[2].partition(':')[0]}"
+
+    @property
+    def token(self) -> str:
+        """Identifies the current attempt, unless the request has no token."""
+        return self.request.attempt_token
+
+    def _fail(self, error: BaseException) -> None:
+        self._runner.unread_errors.watch(self.future, self.name, error)
+        self.future._reject(error)
 
     def is_argument(self, value: PendingValue) -> bool:
         """Tells whether a future is an argument, as opposed to being inside one."""
@@ -155,7 +171,7 @@ class Task:
     def _abort(self, error: Exception) -> None:
         self._is_aborted = True
         with contextlib.suppress(concurrent.futures.InvalidStateError):  # It has completed meanwhile.
-            self.future._reject(error)
+            self._fail(error)
         self.abort()
 
     def on_required(self, _: object) -> None:
@@ -217,7 +233,7 @@ class Task:
         self.call = None
         if self._interrupted_at is not None:
             self._runner.release(self)
-            self._report_unwinding(outcome, time.monotonic() - self._interrupted_at)
+            self._report_unwinding(error, time.monotonic() - self._interrupted_at)
             return
         if is_retried:
             self._runner.release(self, requeue=True)
@@ -226,17 +242,20 @@ class Task:
             if error is None:
                 self.future._resolve(value)
             else:
-                self.future._reject(error)
+                self._fail(error)
         except concurrent.futures.InvalidStateError:
             if self._runner.stop_reason is None:
                 raise
         finally:
             self._runner.release(self)
 
-    def _report_unwinding(self, outcome: CallResult | Exception, seconds: float) -> None:
-        if isinstance(outcome, CallCancelledError) and seconds >= GRACE_SECONDS:
-            text = f"a cancelled task was aborted after {GRACE_SECONDS:g} s, so its `finally` clauses may not have run"
-            self._runner.warn_once(text)
+    def _report_unwinding(self, error: BaseException | None, seconds: float) -> None:
+        cause = None if error is None else error.__cause__
+        if isinstance(cause, RemoteTraceback) and cause.is_own:
+            self._runner.unread_errors.print(self.name, type(error).__name__, str(cause).strip())
+        elif isinstance(error, CallCancelledError) and cause is None and seconds >= GRACE_SECONDS:
+            text = f"{self.name} was aborted {GRACE_SECONDS:g} s after its cancellation"
+            self._runner.warn_once(f"{text}, so its `finally` clauses may not have run")
 
     def _count_retry(self) -> bool:
         self._attempts += 1

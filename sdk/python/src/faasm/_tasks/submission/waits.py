@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from ...errors import FaasmError
 
 if TYPE_CHECKING:
+    from ..printing.abandoned_calls import AbandonedCalls
     from .runner import Runner
 
 WARNING_SECONDS = 10.0
@@ -50,8 +51,9 @@ def _report(reason: str) -> None:
 class DriverWatch(_Warner):
     """Watches a driver's tasks and their nested tasks, and lets more start when the cluster grows."""
 
-    def __init__(self, runner: Runner) -> None:
+    def __init__(self, runner: Runner, abandoned_calls: AbandonedCalls) -> None:
         super().__init__(runner)
+        self._abandoned_calls = abandoned_calls
         self._previous_tasks: set[int] = set()
         # Since when each call has been waiting, in microseconds of the cluster's clock.
         self._waiting: dict[str, int] = {}
@@ -67,6 +69,8 @@ class DriverWatch(_Warner):
             # If the cluster is unreachable, the tasks report that.
             with contextlib.suppress(FaasmError):
                 self._check()
+            self._abandoned_calls.report_new()
+            self._runner.unread_errors.report_held()
 
     def _check(self) -> None:
         projects = {id(task): task.request.deployment.project for task in self._runner.running()}
