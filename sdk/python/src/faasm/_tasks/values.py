@@ -49,6 +49,8 @@ load_times: dict[bytes, float] = {}
 compiled: dict[bytes, bytes] = {}
 # In a task that has started early: returns the future for a `Promise`.
 promised: Callable[[int], ObjectRef[Any]] | None = None
+# Set by `faasm.task_errors`: converts an exception of a task's own code, given with its traceback.
+wrap_own_error: Callable[[BaseException, str], BaseException] | None = None
 
 
 def cache_bytecode(tables: Mapping[bytes, bytes]) -> None:
@@ -152,6 +154,8 @@ class Failure:
     def exception(self) -> BaseException:
         """Returns the exception, with its remote traceback as its `__cause__`, and a copy as Ray's `cause`."""
         error = self._load()
+        if self.is_own and wrap_own_error is not None:
+            error = wrap_own_error(error, self.traceback)
         if "cause" not in dir(error) and not hasattr(type(error), "__getattr__"):
             vars(error)["cause"] = self._load()  # The exception itself would make a reference cycle.
         remote_traceback = RemoteTraceback("\n" + self.traceback.rstrip())
