@@ -23,6 +23,7 @@ if TYPE_CHECKING:
         user: str | None
         temporary: bool | None
         num_cpus: int | None
+        num_gpus: int | None
         max_in_flight: int | None
         log_to_driver: bool
         keep_copies: bool
@@ -37,7 +38,7 @@ if TYPE_CHECKING:
 
 _OPTIONS = (
     "token", "ca", "data_dir", "user", "temporary", "num_cpus", "max_in_flight", "log_to_driver", "runtime_env",
-    "keep_copies", "namespace", "ignore_reinit_error",
+    "keep_copies", "namespace", "num_gpus", "ignore_reinit_error",
 )  # fmt: skip
 # These configure parts of Ray that have no counterpart here.
 _IGNORED_OPTIONS = ("include_dashboard", "logging_level", "configure_logging", "object_store_memory")
@@ -80,6 +81,7 @@ def init(address: str | None = None, **options: Unpack[InitOptions]) -> Session:
         user: For an admin, the user to act as; by default the token's.
         temporary: True always starts a temporary node, and False never does.
         num_cpus: The cores of a temporary node. As in Ray, they may exceed the machine's.
+        num_gpus: Only 0, because functions have no access to GPUs.
         max_in_flight: The most calls in flight on each node, 1,900 by default. Others are queued.
         log_to_driver: Whether to print the logs of calls, as is the default.
         keep_copies: Whether to copy large values to this machine's disk, so that they outlive the cluster.
@@ -94,6 +96,8 @@ def init(address: str | None = None, **options: Unpack[InitOptions]) -> Session:
     for name in options:
         if name not in _OPTIONS and name not in _IGNORED_OPTIONS:
             raise TypeError(f"init() got an unexpected keyword argument {name!r}")
+    if gpus := options.get("num_gpus"):
+        raise NotSupportedError(f"num_gpus={gpus!r}: functions have no access to GPUs")
     if _session.INSIDE:
         return Session(None, None)
     from pathlib import Path

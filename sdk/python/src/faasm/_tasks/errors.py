@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pickle
+import traceback
 
 from ..errors import FaasmError
 
@@ -26,3 +27,15 @@ class RemoteTraceback(Exception):
 
     # As in `values.Failure`.
     is_own = False
+
+
+def add_memory_hint(error: BaseException, holder: str) -> None:
+    """Explains a `MemoryError` that was raised in this instance. `holder` is "task" or "actor"."""
+    if not isinstance(error, MemoryError) or isinstance(error.__cause__, RemoteTraceback):
+        return
+    traceback.clear_frames(error.__traceback__)  # Sending the exception needs some of their memory.
+    hint = f"the {holder} has reached its memory limit, which is 1 GiB by default; raise it with memory=, up to 4 GiB"
+    if error.args or type(error) is not MemoryError:
+        vars(error).setdefault("__notes__", []).append(hint)
+    else:
+        error.args = (hint,)

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, cast
 from .. import _session
 from ..errors import CallCancelledError
 from . import classes, current, environment, protocol_v1, values
+from .errors import add_memory_hint
 from .inheritance import log_files
 from .overrides import Override
 from .printing import abandoned_calls, output
@@ -238,6 +239,7 @@ def _serve(data: bytes) -> bytes:
     except BaseException as error:  # noqa: BLE001 - The caller re-raises it.
         if isinstance(error, ModuleNotFoundError):
             error.add_note("If a library imports this module only on demand, add its package to requirements=[...]")
+        add_memory_hint(error, "task")
         # The traceback starts at the task's function.
         frames = error.__traceback__
         while frames is not None and frames.tb_next is not None and frames.tb_frame.f_globals is globals():
