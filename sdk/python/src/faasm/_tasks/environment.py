@@ -14,6 +14,7 @@ from typing import Any
 
 from .._imports import inherited_environment
 from ..errors import NotSupportedError
+from .inheritance.time_zone import portable_zone
 from .protocol import Context
 
 # These describe a machine, so the driver's values would be wrong in a task.
@@ -36,7 +37,7 @@ class DriverEnvironment:
     """Divides the driver's variables into those that are sent and those that are withheld."""
 
     def __init__(self) -> None:
-        self._seen: dict[bytes, bytes] = {}
+        self._seen: dict[bytes, bytes] | None = None
         self._context = Context()
 
     def new_context(self) -> Context:
@@ -46,12 +47,14 @@ class DriverEnvironment:
             raw, sent, withheld = dict(raw), {}, []
             for key, data in raw.items():
                 name, value = os.fsdecode(key), os.fsdecode(data)
-                if re.fullmatch(_MACHINE, name):
+                if name == "TZ" or re.fullmatch(_MACHINE, name):
                     continue
                 if inherited_environment.get(key) == data or re.match(_CREDENTIAL, f"{name}={value}"):
                     withheld.append(name)
                 else:
                     sent[name] = value
+            if (zone := portable_zone(os.environ.get("TZ"))) is not None:
+                sent["TZ"] = zone
             self._context, self._seen = Context(sent, "=".join(withheld)), raw
         return Context(self._context.environment, self._context.withheld_names)
 

@@ -17,6 +17,7 @@ from ..._driver_files.protocol import HOST, NODE_ROOT, PROJECT
 from ..._http.binary import find_binary
 from ..._imports import source_of
 from ..errors import DeploymentError
+from ..inheritance.time_zone import portable_zone
 from ..options import MAX_SECONDS, Variant
 from ..values import Definition
 from . import indexes
@@ -36,6 +37,7 @@ _ENTRY_TEXT = """\
 from pathlib import Path
 from faasm._tasks.worker import prepare_snapshot
 {handler}
+{time_zone}
 {imports}
 prepare_snapshot({modules!a}, Path(__file__).with_name({definitions!a}).read_bytes(), {directory!a}, files)
 {tracking}
@@ -47,6 +49,12 @@ _HANDLERS = {
     "durable": _ACTOR_HANDLER,
     "volatile": f"{_ACTOR_HANDLER}\nimport faasm._actors.event_loop",
 }
+# The user's modules may compute dates during their import. A task then sets the zone at its submission.
+_TIME_ZONE_TEXT = """\
+import os, time
+os.environ.setdefault("TZ", {zone!a})
+time.tzset()
+"""
 _FILES_TEXT = """\
 from faasm._driver_files.redirect import install
 files = install({server.port}, {server.token!a}, {directory!a}, {origins!a}, {project!a})
@@ -195,9 +203,11 @@ class Project:
             (directory / name).parent.mkdir(parents=True, exist_ok=True)
             (directory / name).write_bytes(_contents(path))
         has_working_dir = variant.working_dir is not None or self._defaults.working_dir is not None
+        zone = portable_zone(os.environ.get("TZ")) if self.modules.project else None
         entry = _ENTRY_TEXT.format(
             files=self._files_text(server),
             handler=_HANDLERS[variant.actor],
+            time_zone="" if zone is None else _TIME_ZONE_TEXT.format(zone=zone),
             imports="import numpy" if self.modules.uses_numpy else "",
             modules=sorted(self.modules.preloaded),
             tracking=f"own_modules.track({sorted(self.modules.project)!a})" if variant.actor else "",
