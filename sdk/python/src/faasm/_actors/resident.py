@@ -28,6 +28,7 @@ from .._retry import retrying
 from .._runtime import turns
 from .._tasks import classes, current, store, values, worker
 from .._tasks.errors import RemoteError, add_memory_hint
+from .._tasks.inheritance import missed_variables
 from .._tasks.options import exception_types
 from .._tasks.printing import output
 from .._tasks.printing.abandoned_calls import record_failure
@@ -310,6 +311,9 @@ class Resident:
         if worker.driver_files is not None:
             worker.driver_files.write_back()
         self.runner.unread_errors.report_held()
+        if missed_variables.has_new_reads():
+            for text in missed_variables.take_warnings(self.spec.request.context):
+                self.runner.warn_once(text)
         reply = Reply(outcome, self.console.finish_call(), values.compiled)
         if values.load_times:
             values.cache_bytecode(values.compiled)

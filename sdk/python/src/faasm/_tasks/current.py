@@ -20,6 +20,8 @@ T = TypeVar("T")
 # In a task: what its nested tasks inherit.
 deployment: Deployment | None = None
 context: Context | None = None
+# Whether its caller shows the warnings in its reply.
+returns_warnings = False
 existing: Runner | None = None
 _lock = threading.Lock()
 
@@ -40,7 +42,7 @@ def runner() -> Runner:
 def _nested_runner(backend: Any) -> Runner:
     target = NestedTarget(backend, deployment, context)
     created = Runner(backend, target)
-    created.parent = context
+    created.parent, created.returns_warnings = context, returns_warnings
     created.unread_errors.are_ignored = bool(context and context.ignores_unread_errors)
     created.may_abandon_calls = target.has_driver and not created.unread_errors.are_ignored
     target.on_prepare = FunctionWatch(created, has_driver=bool(deployment and deployment.project)).arm

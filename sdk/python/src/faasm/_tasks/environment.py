@@ -1,7 +1,7 @@
 """Gives tasks the environment variables that the driver's program has set.
 
 Credentials, and the variables that the driver inherited, stay on its machine. A task gets only their
-names, so that reading one is an error instead of a different result.
+names, so that reading one is an error or a warning instead of a different result.
 """
 
 from __future__ import annotations
@@ -10,10 +10,13 @@ import os
 import re
 import sys
 import time
+import types
+from collections.abc import Iterator
 from typing import Any
 
 from .._imports import inherited_environment
 from ..errors import NotSupportedError
+from .inheritance import missed_variables
 from .inheritance.time_zone import portable_zone
 from .protocol import Context
 
@@ -64,12 +67,19 @@ class _GuardedEnviron(os._Environ):
         try:
             return super().__getitem__(key)
         except KeyError:
-            if f"={key}=" not in _withheld or _is_read_by_library():
+            reader = _reader()
+            # Libraries probe for many optional settings, so they get only a warning.
+            if f"={key}=" not in _withheld or reader.f_code.co_filename.startswith(_LIBRARIES):
+                missed_variables.record_read(key, reader)
                 raise
         raise NotSupportedError(
             f"the driver's environment variable {key} is not sent to tasks, because it is inherited or may be a "
             f"credential; pass env={{{key!r}: os.environ[{key!r}]}}"
         )
+
+    def __iter__(self) -> Iterator[Any]:
+        missed_variables.record_loop(_reader())
+        return super().__iter__()
 
     def __delitem__(self, key: str) -> None:
         global _withheld
@@ -79,12 +89,17 @@ class _GuardedEnviron(os._Environ):
         super().__delitem__(key)
 
 
-def _is_read_by_library() -> bool:
-    """Libraries probe for many optional settings of the machine, such as proxies."""
+def _reader() -> types.FrameType:
+    """Returns the frame of the code that is using `os.environ`."""
     frame = sys._getframe(2)
     while frame.f_back is not None and frame.f_globals.get("__name__") in _ACCESSOR_MODULES:
         frame = frame.f_back
-    return frame.f_code.co_filename.startswith(_LIBRARIES)
+    return frame
+
+
+def watch() -> None:
+    """Starts to record the variables that code finds unset."""
+    os.environ.__class__ = _GuardedEnviron
 
 
 def adopt(context: Context) -> None:
@@ -100,4 +115,4 @@ def guard(context: Context) -> None:
     """Makes it an error for the user's code to read a withheld variable."""
     global _withheld
     _withheld = f"={context.withheld_names}="
-    os.environ.__class__ = _GuardedEnviron
+    watch()

@@ -161,7 +161,7 @@ class Reply:
     # The seconds that slow definitions took to load, by their digests.
     load_times: dict[bytes, float] = dataclasses.field(default_factory=dict)
     # Version 5.
-    warnings: Sequence[str] = ()
+    warnings: list[str] = dataclasses.field(default_factory=list)  # The driver shows each only once.
     written_files: Sequence[WrittenFile] = ()
 
     def encode(self, version: int) -> bytes:

@@ -18,10 +18,10 @@ from .. import _session
 from ..errors import CallCancelledError
 from . import classes, current, environment, protocol_v1, values
 from .errors import add_memory_hint
-from .inheritance import log_files
+from .inheritance import log_files, missed_variables
 from .overrides import Override
 from .printing import abandoned_calls, output
-from .protocol import Context, Reply, Request
+from .protocol import VERSION, Context, Reply, Request
 from .refs import interrupt
 from .serialization.dependencies import COMMON_MODULES
 from .serialization.encoder import SCALARS, Definitions, Encoder
@@ -62,6 +62,7 @@ def prepare_snapshot(
     for name in package.__all__:
         with contextlib.suppress(ImportError):
             getattr(package, name)
+    environment.watch()
     # What fails here fails again in the task that needs it, and is reported there.
     with files.importing() if files else contextlib.nullcontext():
         for name in [*sorted(COMMON_MODULES), *modules]:
@@ -73,6 +74,7 @@ def prepare_snapshot(
     values.load_times.clear()
     values.compiled.clear()
     current.existing = current.deployment = current.context = None
+    current.returns_warnings = False
 
 
 def _preload(definitions: list[values.Definition]) -> None:
@@ -199,9 +201,11 @@ def _encode_result(request: Request, value: Any) -> values.Serialized:
     return encoder.encode_result(value) if request.stores_result else encoder.encode(value)
 
 
-def _report_side_effects(reply: Reply) -> None:
+def _report_side_effects(request: Request, reply: Reply) -> None:
+    reply.warnings = missed_variables.take_warnings(request.context)
     if current.existing is not None:
         current.existing.detach()
+        reply.warnings += current.existing.warnings
         reply.retained_keys = list(current.existing.target.store().retained)
     if driver_files is not None and driver_files.uses_tmp:
         reply.scratch_files = driver_files.scratch_entries()
@@ -230,6 +234,7 @@ def _serve(data: bytes) -> bytes:
     del data
     request = protocol_v1.upgrade_request(fields) if type(fields) is tuple else Request.from_fields(fields)
     adopt(request)
+    current.returns_warnings = request.version == VERSION
     if request.is_nested:
         output.captured = bytearray()
     try:
@@ -251,7 +256,7 @@ def _serve(data: bytes) -> bytes:
         if request.is_nested and request.token and has_reader:
             backend, prefix, name = _session.backend(), request.deployment.key_prefix, "a nested task"
             abandoned_calls.record_failure(backend, prefix, request.attempt_token, name, error, failure.traceback)
-    _report_side_effects(reply)
+    _report_side_effects(request, reply)
     return protocol_v1.encode_reply(reply) if request.version == protocol_v1.VERSION else reply.encode(request.version)
 
 

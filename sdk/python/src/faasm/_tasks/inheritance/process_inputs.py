@@ -49,9 +49,17 @@ class ProcessInputs:
 
     def decide(self, record: ModuleRecord, owner: str, name: str) -> bool:
         """Tells whether tasks need the driver's value of a variable."""
+        return self._needs_override(self._inputs_of(record, owner, name))
+
+    def overridden_keys(self, record: ModuleRecord) -> set[str]:
+        """Returns the keys of the environment from which a module computes variables that tasks get from the driver."""
+        inputs = (self._inputs_of(record, owner, name) for owner, name in record.variables)
+        return {key for names in inputs if self._needs_override(names) for key in _keys(names) if key in os.environ}
+
+    def _inputs_of(self, record: ModuleRecord, owner: str, name: str) -> set[str]:
         variable, holder = record.variables.get((owner, name)), record.owners[owner]
         if variable is None or not _is_replaceable(variable.value, name) or isinstance(holder, enum.EnumMeta):
-            return False
+            return set()
         syntax = analyze(source_of(record.spec.origin))
         pending = set(syntax.inputs.get(name, [name] if "*" in syntax.inputs else ()))
         pending.update(syntax.bodies.get(name, ()) if name in syntax.globals else ())
@@ -60,9 +68,16 @@ class ProcessInputs:
         while pending:
             names |= pending
             pending = {read for name in pending for read in self._reads.get(name, ())} - names
-        keys = {name.removeprefix(STRING) for name in names if name.startswith(STRING)}
+        return names
+
+    def _needs_override(self, names: set[str]) -> bool:
+        keys = _keys(names)
         # A path that defaults to the module's directory has to be the deployed one.
         is_default_path = "__file__" in names and keys.isdisjoint(os.environ)
         if names & _ENVIRONMENT and keys & self._task_keys:
             return False
         return bool(names & _ARGUMENTS or (names & _ENVIRONMENT and not is_default_path))
+
+
+def _keys(names: set[str]) -> set[str]:
+    return {name.removeprefix(STRING) for name in names if name.startswith(STRING)}

@@ -280,6 +280,14 @@ class ModuleVariables:
         self._defaults = defaults
         self._records = records
         self._selections: dict[tuple[frozenset[str], Variant], _Selection] = {}
+        self._overridden: dict[Variant, tuple[str, ...]] = {}
+
+    def overridden_variables(self, variant: Variant) -> tuple[str, ...]:
+        """Returns the variables of the environment whose effect on the modules is sent as overrides."""
+        if variant not in self._overridden:
+            inputs = ProcessInputs(self._records, frozenset(dict(self._defaults.env + variant.env)))
+            self._overridden[variant] = tuple(set().union(*map(inputs.overridden_keys, self._records)))
+        return self._overridden[variant]
 
     def overrides(
         self, names: frozenset[str], variant: Variant, new_encoder: Callable[[], Encoder], starts_batch: bool

@@ -92,7 +92,9 @@ class Runner:
         # In a task, a call may outlive its caller. An actor collects all outcomes.
         self.may_abandon_calls = False
         self._token_prefix = os.urandom(8).hex()
-        self._warnings: set[str] = set()
+        self.warnings: set[str] = set()
+        # In a task: whether its reply carries them.
+        self.returns_warnings = False
         # Why no further task may start.
         self.stop_reason: str | None = None
         # The cluster tells the batches of different parents apart, but not those of different drivers.
@@ -215,6 +217,8 @@ class Runner:
             known[names] = self._overrides(names, task.options, starts_batch)
         if (overrides := known[names]) is not None:
             task.request.context.overrides = task.encoder.include(overrides)
+        if (variables := self.module_variables()) is not None:
+            task.request.context.overridden_variables = variables.overridden_variables(task.options.variant)
 
     def _overrides(self, names: frozenset[str], options: Options, starts_batch: bool) -> Encoded | None:
         overrides = previous = None
@@ -238,8 +242,10 @@ class Runner:
 
     def warn_once(self, text: str) -> None:
         """Warns about a task that has completed. It is too late for a filter to turn that into an exception."""
-        if text not in self._warnings and len(self._warnings) < _MAX_WARNINGS:
-            self._warnings.add(text)
+        if text not in self.warnings and len(self.warnings) < _MAX_WARNINGS:
+            self.warnings.add(text)
+            if self.returns_warnings:
+                return
             try:
                 warnings.warn(text, RuntimeWarning, stacklevel=1)
             except RuntimeWarning:

@@ -291,6 +291,8 @@ class Task:
         target = self._runner.target
         if reply.log:
             self.on_log(reply.log)
+        for text in reply.warnings:
+            self._runner.warn_once(text)
         if reply.scratch_files:
             self._runner.warn_about_scratch(reply.scratch_files[0])
         for key in reply.owned_keys:
