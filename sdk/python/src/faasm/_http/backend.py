@@ -218,4 +218,4 @@ class HttpBackend(HttpState, HttpObjects, HttpActors):
         self._close_callbacks.clear()
         self._loop.abandon()
         self.client.close()
-        self.replace_hold(None)
+        self.abandon_hold()

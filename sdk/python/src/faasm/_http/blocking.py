@@ -6,7 +6,9 @@ import collections
 import contextlib
 import http.client
 import select
+import socket
 import ssl
+import struct
 import time
 from collections.abc import Container, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -84,6 +86,18 @@ class Download:
             raise http.client.IncompleteRead(b"")
         except NETWORK_ERRORS as error:
             raise self._interrupted(error) from None
+
+    def reset_at_exit(self, is_wanted: bool) -> None:
+        """Chooses whether closing the connection resets it, as the death of the process does too."""
+        if (sock := self._connection.sock) is not None:
+            with contextlib.suppress(OSError):  # It is closed already.
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", is_wanted, 0))
+
+    def shut_down(self) -> None:
+        """Tells the node that no request follows. Unread data would otherwise turn the close into a reset."""
+        if (sock := self._connection.sock) is not None:
+            with contextlib.suppress(OSError):  # It is closed already.
+                sock.shutdown(socket.SHUT_WR)
 
     def _interrupted(self, error: BaseException) -> NodeLostError:
         self._connection.close()

@@ -73,22 +73,33 @@ class HttpObjects:
         headers = {"content-type": "application/json"}
         self.client.request(Request("POST", f"/v1/object-releases/{self.user}", body, headers, is_idempotent=True))
 
-    def renew_session(self, session: bytes) -> float:
+    def renew_session(self, session: bytes, hold_query: str = "") -> float:
         """Extends the lease of a session's objects, and returns its duration in seconds.
 
         A node goes on renewing it while a connection stays open, so that it survives a suspension of this process.
+        `hold_query` tells that node what else to delete if this process dies.
         """
         response = self.client.request(Request("PUT", self._session_path(session), is_idempotent=True))
-        self.replace_hold(self.client.stream(Request("PUT", f"{self._session_path(session)}/hold", is_idempotent=True)))
+        hold = self.client.stream(Request("PUT", f"{self._session_path(session)}/hold{hold_query}", is_idempotent=True))
+        hold.reset_at_exit(True)  # Only a reset tells the node that this process has died.
+        self.replace_hold(hold)
         if self.client.is_closed:
             self.replace_hold(None)
         return float(response.json()["lease_ms"]) / 1000
 
     def replace_hold(self, hold: Download | None) -> None:
-        """Closes the connection through which a node renews the lease."""
+        """Closes the connection through which a node renews the lease, in an orderly way."""
         previous, self._hold = self._hold, hold
         if previous is not None:
+            previous.reset_at_exit(False)
+            previous.shut_down()
             previous.close()
+
+    def abandon_hold(self) -> None:
+        """Closes a forked child's descriptor, without changing the connection that it shares with its parent."""
+        hold, self._hold = self._hold, None
+        if hold is not None:
+            hold.close()
 
     def close_session(self, session: bytes) -> None:
         """Frees a session's objects."""

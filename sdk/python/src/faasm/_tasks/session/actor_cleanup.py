@@ -7,6 +7,7 @@ import functools
 import os
 from collections.abc import Iterable
 from typing import Any
+from urllib.parse import quote
 
 from ..._retry import retrying
 from ...errors import AlreadyExistsError, NotFoundError
@@ -22,7 +23,16 @@ _CLASS_CHARACTERS = 40
 
 def actor_function(prefix: str, variant: Variant) -> str:
     """Returns a session's function for a variant. Further modules make a new version of it, so handles stay valid."""
-    return f"faasm-actor-{session_id(prefix).hex()[:20]}-{variant_id(variant)}"
+    return _function_prefix(prefix) + variant_id(variant)
+
+
+def _function_prefix(prefix: str) -> str:
+    return f"faasm-actor-{session_id(prefix).hex()[:20]}-"
+
+
+def hold_query(prefix: str) -> str:
+    """Returns the query with which a node deletes a session's actors if its driver dies."""
+    return f"?delete_actors={_function_prefix(prefix)}&keep_actors={quote(_DETACHED, safe='')}"
 
 
 def new_key(prefix: str, class_name: str, is_detached: bool) -> str:

@@ -5,7 +5,8 @@ killed, the next driver of the same user collects them: at once on the same mach
 when the lease has expired. Objects outside the state have a shorter lease, after which the cluster
 frees them by itself. The most recent functions are kept for reuse.
 
-The same goes for its actors. While detached ones remain, so do the session's values and functions, which they may use.
+The same goes for its actors, which a node also deletes soon after the driver's death. While detached ones remain, so
+do the session's values and functions, which they may use.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from ..deployment.project import NAME_PREFIX
 from ..options import MAX_SECONDS
 from ..printing.console import ConsoleReader
 from ..store import PREFIX, Store, new_prefix, session_id
-from .actor_cleanup import delete_actors, delete_names
+from .actor_cleanup import delete_actors, delete_names, hold_query
 
 _LEASE = "lease"
 _RENEWAL_SECONDS = 60
@@ -132,7 +133,8 @@ class Session:
             # A failure is repaired by the next round.
             with contextlib.suppress(FaasmError):
                 if abs(now - objects_renewed) > interval and self.store.has_objects():
-                    interval = self._backend.renew_session(self.store.session) / _RENEWALS_PER_LEASE
+                    query = hold_query(self.store.prefix) if self._backend.has_supervision() else ""
+                    interval = self._backend.renew_session(self.store.session, query) / _RENEWALS_PER_LEASE
                     objects_renewed = now
             self._closed.wait(_MAINTENANCE_INTERVAL)
 
