@@ -26,7 +26,7 @@ from .._future import poll_interval
 from .._runtime import turns
 from .._tasks.streams import StreamWriter
 from ..errors import CallCancelledError, TryAgainError, from_code
-from . import context
+from . import context, waking
 from .errors import ActorExit
 from .options import is_async
 from .protocol import RESTART, SETTLE, Message
@@ -57,6 +57,7 @@ class _ActorLoop(_Base):
         self._cancellable: set[int] = set()
         self._pool: ThreadPoolExecutor | None = None
         self._construction: asyncio.Task[None] | None = None
+        self._waking = asyncio.Lock()
         self._is_async: bool | None = None
         self._must_end = False
         self._active_at = 0.0
@@ -208,6 +209,10 @@ class _ActorLoop(_Base):
                 self._construction = self.create_task(self._construct(resident.constructor))
         if self._construction is not None:
             await asyncio.shield(self._construction)
+        if resident.has_woken:
+            async with self._waking:
+                if resident.has_woken:
+                    await waking.wake_async(resident, message)
         if self._is_async is False:
             return await self._call_on_thread(message, writer)
         result = resident.call(message)

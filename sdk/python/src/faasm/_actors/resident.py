@@ -65,6 +65,8 @@ class Resident:
         # What every call raises from now on.
         self.death: BaseException | None = None
         self.is_exiting = self.has_crashed = self.has_other_handles = self.is_resuming = False
+        # Whether the instance's wake hook is due.
+        self.has_woken = False
         # A loaded definition keeps its value, so a restart needs the request as it arrived.
         self.original = saving.freeze(spec) if spec.info.max_restarts else b""
         self.backend = cast(Any, _session.backend())
@@ -101,7 +103,7 @@ class Resident:
     def construct(self) -> None:
         """Runs the constructor unless it has run, and raises if the actor is dead."""
         if self.instance is None and self.death is None:
-            request = self.spec.request
+            request, self.has_woken = self.spec.request, False
             try:
                 cls = self.load_class()
                 kwargs = {name: values.load(value) for name, value in request.kwargs.items()}

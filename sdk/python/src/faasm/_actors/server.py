@@ -24,7 +24,7 @@ from .._tasks.session.actor_cleanup import spec_key
 from .._tasks.submission import cancellation
 from .._tasks.submission.channel import delete_value, read_value
 from ..errors import CallCancelledError
-from . import context, own_modules, saving
+from . import context, own_modules, saving, waking
 from .errors import ActorDiedError, ActorExit
 from .protocol import CREATE, READY, Message, Reply, Spec
 from .records import EMPTY_ACTOR, RestartRecord, SavedActor, SavedInstance
@@ -64,6 +64,14 @@ def faasm_main() -> bytes | None:
         turns.own_turn = functools.partial(_serial_turn, resident)
         turns.own_turn()
     return None
+
+
+def _on_wake() -> None:
+    if context.resident is not None:
+        context.resident.has_woken = True
+
+
+turns.own_wake = _on_wake
 
 
 def _serial_turn(resident: Resident) -> int:
@@ -143,6 +151,8 @@ def _serve(resident: Resident, message: Message) -> bytes:
     writer = None if message.stream is None else resident.stream_writer(message)
     for attempt in itertools.count():
         try:
+            if resident.has_woken:
+                waking.wake(resident, message)
             result = resident.call(message)
             if writer is not None:
                 with contextlib.closing(result):
@@ -229,6 +239,7 @@ def faasm_load(data: bytes) -> None:
 
 def _restore(resident: Resident, saved: SavedInstance) -> None:
     resident.instance = saved.instance
+    resident.has_woken = True
     resident.death = saved.death
     resident.retry_exceptions = saved.retry_exceptions
     for variable in saved.variables:

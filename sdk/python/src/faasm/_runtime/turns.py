@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sys
+
 import _faasm
 
 from .. import _runtime, _snapshot
@@ -21,7 +23,10 @@ _ABORT = -1
 message: int | None = None
 # Replaces the handler, and itself writes the output and flushes the streams. An exception aborts the turn.
 own_turn: Callable[[], int] | None = None
+# Replaces the module's wake hook. It must call `warn_about_losses` in the next turn.
+own_wake: Callable[[], None] | None = None
 _program: program.Program | None = None
+_has_woken = False
 
 
 def _started() -> program.Program:
@@ -54,10 +59,13 @@ def _hook(name: str) -> Any:
 
 def turn(number: int) -> int:
     """Handles a message, and returns its result."""
-    global message
+    global message, _has_woken
     message = number
     if own_turn is not None:
         return own_turn()
+    if _has_woken:
+        _has_woken = False
+        warn_about_losses("this actor", "faasm_wake()")
     return _guarded(lambda: _started().run())
 
 
@@ -65,12 +73,26 @@ def wake() -> int:
     """Runs after the actor's memory was restored, possibly on another node."""
 
     def run() -> int:
+        global _has_woken
         if _program is not None:
             restore.replace_environment(_faasm.environment())
-            getattr(_program.module, "faasm_wake", lambda: None)()
+            if own_wake is not None:
+                own_wake()
+            else:
+                getattr(_program.module, "faasm_wake", lambda: None)()
+                _has_woken = True
         return 0
 
     return _guarded(run)
+
+
+def warn_about_losses(actor: str, hook: str) -> None:
+    """Names what the actor held before it woke, and has neither closed nor created again."""
+    if hasattr(_faasm, "has_supervision") and _faasm.has_supervision() and (losses := _faasm.actor_losses()):
+        lost = "; ".join(losses.splitlines())
+        # Python's warnings would show only the first of several moves.
+        text = f"{actor} was restored from its memory, and has lost {lost}; restore that in {hook}"
+        print(f"faasm: warning: {text}", file=sys.stderr)
 
 
 def save() -> int:
