@@ -10,7 +10,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-    from ._actors import ActorClass, ActorHandle, ActorMethod, ActorProxy, exit_actor
+    from ._actors import ActorClass, ActorHandle, ActorMethod, ActorProxy, exit_actor, upgrade
     from ._call import Data
 
 __all__ = [
@@ -25,6 +25,7 @@ __all__ = [
     "key",
     "post",
     "set_alarm",
+    "upgrade",
 ]
 
 # In an instance of an actor class, this replaces the host call.

@@ -20,6 +20,9 @@ use crate::function::request::FunctionName;
 use crate::out::table::size;
 use crate::{GlobalArgs, out};
 
+/// The Python client uploads functions with such names. Their actors receive their code in a message.
+const PYTHON_CLASS_PREFIX: &str = "faasm-actor-";
+
 #[derive(Debug, Args)]
 #[command(after_help = "\
 An actor whose hooks fail keeps its version and its variables. If its wake hook fails, its save
@@ -89,6 +92,12 @@ pub fn upgrade(
 ) -> CliResult<()> {
     let function = &args.function.key(client)?;
     let default_deadline = default_deadline(&client.function(function)?.limits);
+    if function.name.as_str().starts_with(PYTHON_CLASS_PREFIX) {
+        out::note(
+            "faasm: warning: these actors keep their Python class; \
+             to give one an edited class, call faasm.actor.upgrade(handle, Class)",
+        );
+    }
     let options = MaintenanceOptions { timeout: args.timeout, is_forced: args.force };
     let upgrade = |key: &str| {
         let actor = MaintainedActor { function, key, options, default_deadline };

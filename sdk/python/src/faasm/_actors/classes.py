@@ -22,6 +22,7 @@ from .._tasks.submission.channel import delete_value
 from .._tasks.submission.task import Task
 from ..errors import InvalidArgumentError, NodeLostError, NotSupportedError, TryAgainError, UnavailableError
 from . import names
+from .code_digest import declared_classes, digest_of, warn_if_edited
 from .context import current_namespace
 from .early_calls import may_wait
 from .errors import ActorAlreadyExistsError
@@ -45,6 +46,7 @@ class ActorClass(Generic[T]):
     def __init__(self, cls: type[T], options: Mapping[str, Any]) -> None:
         self._class = cls
         self._given = dict(options)
+        declared_classes[cls.__name__] = cls
 
     @functools.cached_property
     def _options(self) -> ActorOptions:
@@ -83,6 +85,7 @@ class ActorClass(Generic[T]):
         if options.get_if_exists and options.name and current.target.has_actors():
             found = names.find(current.target.store(), options.namespace or current_namespace(), options.name)
             if found is not None:
+                warn_if_edited(found, self._class)
                 return ActorHandle(found)
         task = current.create((self._class, options.task.retry_exceptions), args, kwargs, options.task)
         task.future._call = None  # Only its request is used.
@@ -97,6 +100,7 @@ class ActorClass(Generic[T]):
         if options.name is not None:
             mailbox.created.result()
             if (holder := self._claim_name(spec.info)).key != spec.info.key:
+                warn_if_edited(holder, self._class)
                 return ActorHandle(holder)
         handle._faasm_is_only = not (INSIDE or options.name or options.is_detached)
         if spec.info.is_durable and not INSIDE:
@@ -147,6 +151,7 @@ class ActorClass(Generic[T]):
             name=options.name,
             namespace=options.namespace or current_namespace(),
             version=VERSION,
+            code_digest=digest_of(cls) if options.name else "",
             project=deployment.project,
         )
         return Spec(info, request, options.must_be_saved)
@@ -181,6 +186,7 @@ def get_actor(name: str, namespace: str | None = None) -> ActorHandle[Any]:
     info = names.find(runner().target.store(), namespace, name)
     if info is None:
         raise ValueError(f"Failed to look up actor with name {name!r} in the namespace {namespace!r}")
+    warn_if_edited(info, None)
     return ActorHandle(info)
 
 

@@ -27,6 +27,7 @@ from .method_call import MethodCall
 from .protocol import CREATE, READY, RESTART, ActorInfo, Message
 
 if TYPE_CHECKING:
+    from .._call import OnDone
     from .._tasks.submission.runner import Runner
     from .staleness import SentVariables
 
@@ -242,13 +243,16 @@ class Mailbox:
         if missing and session_of(self.info.key) == self.session and not (self.info.concurrency and self._is_busy()):
             target.prepare(self.info.variant, dependencies)
             self.packages |= missing | target.packages()
-            on_done = functools.partial(self._on_upgrade, ", ".join(sorted(missing)))
-            self.runner.backend.start(self.info.function, b"", self._call_options(None, is_upgrade=True), on_done)
+            self.move_to_current_version(functools.partial(self._on_upgrade, ", ".join(sorted(missing))))
         variants = [entry for entry in dependencies if isinstance(entry, Variant)]
         if not variants or not (call.encoder.entries or call.message.delegate):
             return data
         deployments = [target.retain(variant, dependencies) for variant in variants]
         return call.message._replace(deployments=deployments).encode(self.info.version)
+
+    def move_to_current_version(self, on_done: OnDone) -> None:
+        """Has the cluster save the actor, and load it in the latest version of its function."""
+        self.runner.backend.start(self.info.function, b"", self._call_options(None, is_upgrade=True), on_done)
 
     def _is_busy(self) -> bool:
         return any(call.call is not None and call.message.method != READY for call in list(self.calls))

@@ -29,7 +29,7 @@ from ..errors import (
 )
 from .early_calls import WAITING_NAMES, Promises
 from .errors import ActorDiedError, ActorUnavailableError, RayActorError
-from .protocol import COLLECT, CREATE, READY, RESTART, SETTLE, Late, Message, Reply
+from .protocol import COLLECT, CREATE, READY, RESTART, SETTLE, UPGRADE, Late, Message, Reply
 
 if TYPE_CHECKING:
     from .._backend import RunningCall
@@ -65,7 +65,7 @@ class MethodCall:
 
     def _may_promise(self) -> bool:
         mailbox, info, method = self.mailbox, self.mailbox.info, self.message.method
-        if INSIDE or self.is_detached or method == CREATE or session_of(info.key) != mailbox.session:
+        if INSIDE or self.is_detached or method in (CREATE, UPGRADE) or session_of(info.key) != mailbox.session:
             return False
         may_wait = method in info.waiting_methods or any(it.names & WAITING_NAMES for it in self.encoder.entries)
         return bool(info.concurrency or not may_wait) and packages_of(self.encoder.dependencies) <= mailbox.packages
@@ -120,7 +120,7 @@ class MethodCall:
     def borrowed(self) -> list[Stored]:
         """Returns the objects that the actor may read."""
         message = self.message
-        if message.method == CREATE:
+        if message.method in (CREATE, UPGRADE):
             return message.args[0].request.stored()
         return list(values.stored_in(*message.args, *message.kwargs.values()))
 

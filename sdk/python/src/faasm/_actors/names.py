@@ -20,6 +20,10 @@ def _digest(namespace: str, name: str | None) -> str:
     return hashlib.sha256(ascii((namespace, name)).encode()).hexdigest()[:32]
 
 
+def _record(info: ActorInfo) -> bytes:
+    return f"{info.function} {info.key}\n".encode() + pickle.dumps(info, 5)
+
+
 def _holder(backend: Backend, record: bytes | None) -> ActorInfo | None:
     if record and retrying(lambda: backend.actor_exists(*actor_of_name(record))):
         return pickle.loads(record.partition(b"\n")[2])
@@ -45,13 +49,23 @@ def find_all(backend: Backend) -> list[ActorInfo]:
 def claim(store: Store, info: ActorInfo) -> ActorInfo:
     """Gives an existing actor its name, unless another has it. Returns the one that has it now."""
     backend, digest = store.backend, _digest(info.namespace, info.name)
-    own = f"{info.function} {info.key}\n".encode() + pickle.dumps(info, 5)
+    own = _record(info)
 
     def change(record: bytes | None) -> bytes:
         return record if record and _holder(backend, record) else own
 
     retrying(lambda: backend.state_set(store.prefix + NAME_MARKER + digest, b"1"))
     return pickle.loads(retrying(lambda: backend.state_update(NAMES + digest, change)).partition(b"\n")[2])
+
+
+def update(backend: Backend, info: ActorInfo) -> None:
+    """Has the name of an actor describe its new class."""
+
+    def change(record: bytes | None) -> bytes:
+        return _record(info) if record and actor_of_name(record) == (info.function, info.key) else record or b""
+
+    if info.name is not None:
+        retrying(lambda: backend.state_update(NAMES + _digest(info.namespace, info.name), change))
 
 
 def release(backend: Backend, info: ActorInfo) -> None:

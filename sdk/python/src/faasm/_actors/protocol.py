@@ -64,7 +64,7 @@ class ActorInfo:
     namespace: str
     # A pickle of release 0.4 lacks the remaining fields, and so gets their defaults.
     version: int = FIRST_VERSION
-    # Identifies the class's code. It is empty if a task has created the actor.
+    # Identifies the class's code. It is empty if the actor has no name, or if a task has created it.
     code_digest: str = ""
     # The name of the project that has its modules.
     project: str = ""

@@ -39,12 +39,13 @@ from .._tasks.streams import StreamWriter
 from .._tasks.submission.channel import delete_value
 from .._tasks.submission.promises import Inbox
 from ..errors import FaasmError, TryAgainError, UnavailableError
-from . import context, delegation, names, own_modules, saving
+from . import context, delegation, names, own_modules, replacement, saving
 from .alarms import Alarms
 from .errors import ActorDiedError, ActorExit, ActorUnavailableError, died_of
 from .late_results import PartialResult, Tickets
 from .options import declared_options
-from .protocol import CALL, COLLECT, READY, RELEASE, RESTART, RESUME, SETTLE, TERMINATE, Late, Message, Reply, Spec
+from .protocol import CALL, COLLECT, READY, RELEASE, RESTART, RESUME, SETTLE, TERMINATE, UPGRADE, Late, Message, Reply, Spec
+from .records import RestartRecord
 
 _exit = os._exit
 _OWN_FILES = os.path.dirname(__file__)
@@ -161,9 +162,38 @@ class Resident:
             RESTART: self._crash,
             RESUME: self._resume,
             COLLECT: self._collect,
+            UPGRADE: self._upgrade,
             SETTLE: lambda key: self.inboxes.pop(key).close() if key in self.inboxes else None,
         }
         return methods.get(name)
+
+    def _upgrade(self, spec: Spec) -> None:
+        original = self._restart_spec(spec)
+        earlier_classes = classes.copies()
+        worker.enter(spec.request.context)
+        cls, retry_exceptions = values.load(spec.request.function)
+        replacement.replace_class(self.instance, cls, earlier_classes)
+        spec.request = dataclasses.replace(spec.request, function=None)
+        self.spec, self.info, self.original = spec, spec.info, original
+        self.retry_exceptions, self.has_woken = retry_exceptions, True
+        worker.adopt(spec.request)
+        cast(Any, self.runner.target).redirect(spec.request.deployment, spec.request.context)
+        self.runner.parent = spec.request.context
+        if original and not self.info.is_durable:
+            self.store_restart_record()
+
+    def _restart_spec(self, spec: Spec) -> bytes:
+        """Returns `original` for a new class, which gets the arguments of the first constructor."""
+        if not self.original:
+            return b""
+        first = pickle.loads(self.original).request
+        request = dataclasses.replace(spec.request, args=first.args, kwargs=first.kwargs)
+        return saving.freeze(dataclasses.replace(spec, request=request))
+
+    def store_restart_record(self) -> None:
+        """Lets a volatile actor restart after it has lost its memory."""
+        record = RestartRecord(_faasm.actor_generation() - self.restarts, self.original).encode()
+        retrying(lambda: self.backend.state_set(spec_key(self.info.key), record))
 
     def _resume(self) -> None:
         self.is_resuming = False

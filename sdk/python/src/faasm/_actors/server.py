@@ -16,7 +16,6 @@ from typing import NoReturn
 import _faasm
 
 from .. import _session
-from .._retry import retrying
 from .._runtime import turns
 from .._tasks import classes, values, worker
 from .._tasks.errors import SerializationError
@@ -112,8 +111,7 @@ def _create(spec: Spec) -> Resident:
     resident = Resident(spec, restarts=0)
     resident.keep_objects()
     if resident.original and not spec.info.is_durable:
-        record = RestartRecord(_faasm.actor_generation(), resident.original).encode()
-        retrying(lambda: resident.backend.state_set(spec_key(spec.info.key), record))
+        resident.store_restart_record()
     return resident
 
 

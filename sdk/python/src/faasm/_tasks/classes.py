@@ -69,6 +69,11 @@ def known_class(token: str) -> type:
     return _classes[token]
 
 
+def copies() -> set[type]:
+    """Returns the classes that this process has received by value."""
+    return {cls for cls, token in list(_tokens.items()) if not (origin and token.startswith(origin))}
+
+
 def forget_copies() -> None:
     """Has the classes of other processes created again when they are next loaded."""
     _classes.clear()

@@ -120,6 +120,18 @@ class Deployer:
         self._retained.add(deployment.project)
         return deployment
 
+    def keep_deployments_for(self, function: str, key: str) -> None:
+        """Keeps the retained functions for as long as an actor exists, which may be another session's."""
+        self._session.add_upgraded_actor(function, key)
+
+    def upload_as(self, function: str, variant: Variant, dependencies: Dependencies) -> None:
+        """Makes the modules of this driver the current version of an actor's function."""
+        with self._lock:
+            self.prepare(variant, dependencies)
+            assert self._current is not None, "a deployment should have been prepared"
+            if function != actor_function(self._session.store.prefix, variant):
+                self._deploy(self._current.project, variant, is_quiet=False, function=function)
+
     def store(self) -> Store:
         return self._session.store
 
@@ -228,12 +240,14 @@ class Deployer:
         """Tells whether a snapshot is valid only for the driver that took it."""
         return bool(project.modules.project) or self._file_server is not None
 
-    def _deploy(self, project: Project, variant: Variant, is_quiet: bool) -> bool:
+    def _deploy(self, project: Project, variant: Variant, is_quiet: bool, function: str | None = None) -> bool:
         """Uploads a function unless a usable one exists. Returns whether it did."""
         if variant.actor and not self._has_actors:
             variant = variant._replace(actor=None)
         name = f"{self._backend.user}/{project.name}-{variant_id(variant)}"
-        if variant.actor:
+        if function is not None:
+            name = f"{self._backend.user}/{function}"
+        elif variant.actor:
             function = actor_function(self._session.store.prefix, variant)
             name = f"{self._backend.user}/{function}"
             self._retained.add(project.name)

@@ -80,6 +80,12 @@ class NestedTarget:
         self._missing: set[str] = set()
         self._limits: tuple[float, Limits] | None = None
 
+    def redirect(self, own: Deployment, context: Context) -> None:
+        """Has an actor that was upgraded run its tasks in the functions of the driver that did so."""
+        self._own, self._context = own, context
+        self.provided.clear()
+        self._missing.clear()
+
     def has_actors(self) -> bool:
         return self._context.has_actors
 

@@ -166,13 +166,12 @@ class DefinitionPickler(_Pickler):
 class _Entry:
     """A cached definition."""
 
-    __slots__ = ("_comparison_seconds", "captures", "definition", "dependencies", "load_estimate", "names", "size")
-
     def __init__(self, definition: Definition, pickler: DefinitionPickler, size: int, dump_seconds: float) -> None:
         self.definition = definition
         self.captures = pickler.captures
         self.dependencies = pickler.encoder.dependencies
         self.names = pickler.encoder.names.union(*(source.names for _, source in pickler.functions.codes))
+        self.source_texts = [source.text for _, source in pickler.functions.codes]
         self.size = size
         self.load_estimate = dump_seconds * _LOAD_TO_DUMP_RATIO
         self._comparison_seconds = 0.0

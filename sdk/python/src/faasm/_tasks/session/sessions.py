@@ -78,6 +78,7 @@ class Session:
         self.store = Store(backend, new_prefix(), self.collect)
         self._environments: set[str] = set()
         self._actor_functions: set[str] = set()
+        self._upgraded_actors: set[tuple[str, str]] = set()
         self.console = ConsoleReader(backend, self.store.prefix)
         self._closed = threading.Event()
         self._lock = threading.Lock()
@@ -98,6 +99,11 @@ class Session:
             self._renew()
             self.console.start()
 
+    def add_upgraded_actor(self, function: str, key: str) -> None:
+        """Records an actor that may use this session's functions and values, although another has created it."""
+        self._upgraded_actors.add((function, key))
+        self._renew()
+
     def is_held_by_another(self, environment: str) -> bool:
         """Tells whether another running driver uses an environment."""
         keys = [key for key in self._backend.state_keys(PREFIX) if not key.startswith(self.store.prefix)]
@@ -106,8 +112,14 @@ class Session:
         return any(environment in lease.get("environments", ()) for lease in in_use)
 
     def _lease(self, renewed: float) -> dict[str, Any]:
-        held = {"environments": sorted(self._environments), "actor_functions": sorted(self._actor_functions)}
-        return {"machine": _machine(), "pid": os.getpid(), "renewed": renewed, **held}
+        return {
+            "machine": _machine(),
+            "pid": os.getpid(),
+            "renewed": renewed,
+            "environments": sorted(self._environments),
+            "actor_functions": sorted(self._actor_functions),
+            "upgraded_actors": sorted(self._upgraded_actors),
+        }
 
     def _renew(self) -> None:
         with self._lock:
@@ -159,6 +171,8 @@ class Session:
     def _delete(self, prefix: str, lease: dict[str, Any]) -> bool:
         """Deletes what a session has left, and returns whether no actor remains."""
         is_complete = delete_actors(self._backend, lease.get("actor_functions", ()))
+        if any(self._backend.actor_exists(*actor) for actor in lease.get("upgraded_actors", ())):
+            is_complete = False
         if self.store.has_objects():
             self._backend.close_session(session_id(prefix))
         if is_complete:
