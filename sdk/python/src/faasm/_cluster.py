@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 
 from . import _session
+from ._scheduling import parse_amounts
 from .errors import InvalidArgumentError, NotSupportedError
 
 TYPE_CHECKING = False
@@ -13,6 +14,8 @@ if TYPE_CHECKING:
     from typing import Any, TypedDict
 
     from typing_extensions import Self, Unpack
+
+    from ._tasks.protocol import DeclaredResource
 
     class InitOptions(TypedDict, total=False):
         """The keyword arguments of `init`."""
@@ -24,6 +27,7 @@ if TYPE_CHECKING:
         temporary: bool | None
         num_cpus: int | None
         num_gpus: int | None
+        resources: Mapping[str, float] | None
         max_in_flight: int | None
         log_to_driver: bool
         keep_copies: bool
@@ -38,7 +42,7 @@ if TYPE_CHECKING:
 
 _OPTIONS = (
     "token", "ca", "data_dir", "user", "temporary", "num_cpus", "max_in_flight", "log_to_driver", "runtime_env",
-    "keep_copies", "namespace", "num_gpus", "ignore_reinit_error",
+    "keep_copies", "namespace", "num_gpus", "resources", "ignore_reinit_error",
 )  # fmt: skip
 # These configure parts of Ray that have no counterpart here.
 _IGNORED_OPTIONS = ("include_dashboard", "logging_level", "configure_logging", "object_store_memory")
@@ -82,6 +86,7 @@ def init(address: str | None = None, **options: Unpack[InitOptions]) -> Session:
         temporary: True always starts a temporary node, and False never does.
         num_cpus: The cores of a temporary node. As in Ray, they may exceed the machine's.
         num_gpus: Only 0, because functions have no access to GPUs.
+        resources: Amounts of named resources, such as `{"db": 4}`, which this driver's tasks and actors share.
         max_in_flight: The most calls in flight on each node, 1,900 by default. Others are queued.
         log_to_driver: Whether to print the logs of calls, as is the default.
         keep_copies: Whether to copy large values to this machine's disk, so that they outlive the cluster.
@@ -129,6 +134,7 @@ def init(address: str | None = None, **options: Unpack[InitOptions]) -> Session:
         keep_copies=options.get("keep_copies", True),
         namespace=str(options.get("namespace") or ""),
         runtime_env=dict(options.get("runtime_env") or {}),
+        resources=parse_amounts(options.get("resources")),
     )
     backend = connect(settings, options.get("ignore_reinit_error", False))
     return Session((backend.cluster.choose() or backend.cluster.nodes[0]).url, backend.user)
@@ -156,6 +162,7 @@ def nodes() -> list[dict[str, Any]]:
 
     Each has `NodeID`, `Alive`, `Draining`, `Address`, `Resources` and `Available`. The last two are
     dictionaries with `CPU` in cores and `memory` in bytes, and are empty for a node that is down.
+    `Resources` also has the named resources of the node.
     """
     if _session.INSIDE:
         raise NotSupportedError("a function cannot list the nodes; ask on the driver, and pass the result")
@@ -165,13 +172,35 @@ def nodes() -> list[dict[str, Any]]:
 
 
 def cluster_resources() -> dict[str, float]:
-    """Returns the `CPU` cores and the `memory` in bytes of all nodes that are up."""
-    return _total("Resources")
+    """Returns the `CPU` cores and the `memory` in bytes of all nodes that are up, and the named resources."""
+    total = _total("Resources")
+    return {**total, **{name: resource.capacity / 1000 for name, resource in _declared_resources().items()}}
 
 
 def available_resources() -> dict[str, float]:
     """Returns the part of `cluster_resources()` that is not in use."""
-    return _total("Available")
+    available = _total("Available")
+    if declared := _declared_resources():
+        from ._tasks.submission.resources import read_amounts_in_use
+
+        keys = {resource.holders_key for resource in declared.values()}
+        used = {key: read_amounts_in_use(_session.backend(), key) for key in keys}
+        for name, resource in declared.items():
+            available[name] = max(0, resource.capacity - used[resource.holders_key][name]) / 1000
+    return available
+
+
+def _declared_resources() -> Mapping[str, DeclaredResource]:
+    from ._driver import connect
+
+    backend = connect()
+    backend.refresh_capacity()
+    if not (backend.own_resources or backend.capacity().named_resources):
+        return {}
+    from ._tasks.current import runner
+    from ._tasks.submission.resource_claims import declared_resources
+
+    return declared_resources(backend, runner().target.store().prefix)
 
 
 def _describe(node: dict[str, Any]) -> dict[str, Any]:
@@ -183,6 +212,7 @@ def _describe(node: dict[str, Any]) -> dict[str, Any]:
             total = {"CPU": float(resources["cores"]), "memory": float(resources["memory"])}
             used = {"CPU": resources["cores_used"], "memory": resources["memory_used"]}
         available = {name: max(0.0, total[name] - used[name]) for name in total}
+        total.update(node.get("named_resources", {}))
     return {
         "NodeID": node["node"],
         "Alive": bool(usage),

@@ -31,6 +31,8 @@ class Settings:
     keep_copies: bool = True
     namespace: str = ""
     runtime_env: dict[str, Any] = field(default_factory=dict)
+    # In thousandths.
+    resources: dict[str, int] = field(default_factory=dict)
 
 
 class _Driver:
@@ -128,6 +130,7 @@ def _open(target: config.Target, settings: Settings) -> HttpBackend:
     backend = HttpBackend(target, settings.user, settings.max_in_flight or DEFAULT_MAX_WINDOW)
     backend.log_to_driver, backend.runtime_env = settings.log_to_driver, settings.runtime_env
     backend.keeps_copies, backend.namespace = settings.keep_copies, settings.namespace
+    backend.own_resources = settings.resources
     return backend
 
 

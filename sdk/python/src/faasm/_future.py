@@ -28,14 +28,17 @@ def poll_interval(since: float) -> float:
 
 def poll_until(
     backend: Backend, is_ready: Callable[[], bool], timeout: float | None, wakes: Callable[[], bool] = bool
-) -> None:
-    """Waits for a condition that is costly to evaluate. `wakes` is a cheap one that implies it."""
+) -> bool:
+    """Waits for a condition that is costly to evaluate, and returns it. `wakes` is a cheap one that implies it."""
     start = time.monotonic()
     remaining = float("inf")
-    while not is_ready() and remaining > 0:
+    while not is_ready():
+        if remaining <= 0:
+            return False
         if timeout is not None:
             remaining = max(0, start + timeout - time.monotonic())
         backend.wait(wakes, min(remaining, poll_interval(start)))
+    return True
 
 
 def weak_callback(method: Callable[[Any], None]) -> Callable[[Any], None]:

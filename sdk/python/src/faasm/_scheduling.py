@@ -4,9 +4,14 @@ from __future__ import annotations
 
 from .errors import InvalidArgumentError, NotSupportedError
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
 # The limits of a node.
 _MAX_CPUS = 4096
 _MAX_BYTES = 1 << 62
+_MAX_AMOUNT = 1e12
 # All are powers of 1,024, as on the command line.
 _SIZE_PREFIXES = ("", "k ki kilo kibi", "m mi mega mebi", "g gi giga gibi", "t ti tera tebi", "p pi peta pebi")
 
@@ -88,6 +93,21 @@ def parse_size(name: str, value: object) -> int | None:
     if not 0 <= size <= _MAX_BYTES:
         raise InvalidArgumentError(f'{name}= must be a size such as "256MiB", not {value!r}')
     return int(size)
+
+
+def parse_amounts(given: Any) -> dict[str, int]:
+    """Converts the value of `resources=` to thousandths."""
+    if given is None:
+        return {}
+    if not hasattr(given, "items"):
+        raise InvalidArgumentError(f'resources= must map names to amounts, such as {{"db": 1}}, not {given!r}')
+    amounts = {}
+    for name, value in given.items():
+        amount = float(value) if hasattr(value, "__float__") else -1.0
+        if not isinstance(name, str) or not name or not 0 <= amount <= _MAX_AMOUNT:
+            raise InvalidArgumentError(f"resources= must map names to amounts of at least 0, not {name!r} to {value!r}")
+        amounts[name] = max(1, int(round(amount * 1000, 6))) if amount else 0
+    return amounts
 
 
 def parse_near(value: object) -> str | bytes | None:

@@ -36,6 +36,7 @@ from .._tasks.printing.console import ConsoleWriter
 from .._tasks.serialization.encoder import SCALARS, Encoder
 from .._tasks.session.actor_cleanup import spec_key
 from .._tasks.streams import StreamWriter
+from .._tasks.submission import resources
 from .._tasks.submission.channel import delete_value
 from .._tasks.submission.promises import Inbox
 from ..errors import FaasmError, TryAgainError, UnavailableError
@@ -106,6 +107,7 @@ class Resident:
         if self.instance is None and self.death is None:
             request, self.has_woken = self.spec.request, False
             try:
+                resources.acquire_for_actor(self.backend, request.claims, self.info.function, self.info.key)
                 cls = self.load_class()
                 kwargs = {name: values.load(value) for name, value in request.kwargs.items()}
                 self._instantiate(cls, list(map(values.load, request.args)), kwargs)
@@ -128,7 +130,12 @@ class Resident:
         summary = "".join(traceback.format_exception_only(error)).strip()
         self.instance = None
         self.death = died_of(f"the constructor of the actor {self.info.class_name} raised {summary}", error)
+        self._release()
+
+    def _release(self) -> None:
+        """Frees what a dead actor has held."""
         names.release(self.backend, self.info)
+        resources.release_for_actor(self.backend, self.spec.request.claims, self.info.key)
 
     def call(self, message: Message) -> Any:
         """Calls a method, and returns what it returns."""
@@ -168,6 +175,7 @@ class Resident:
         return methods.get(name)
 
     def _upgrade(self, spec: Spec) -> None:
+        spec.request.claims = self.spec.request.claims
         original = self._restart_spec(spec)
         earlier_classes = classes.copies()
         worker.enter(spec.request.context)
@@ -279,7 +287,7 @@ class Resident:
         """Deletes the actor after this turn."""
         self.instance, self.is_exiting = None, True
         self.death = ActorDiedError(f"the actor {self.info.class_name} {reason}")
-        names.release(self.backend, self.info)
+        self._release()
         if self.original and not self.info.is_durable:
             delete_value(self.backend, spec_key(self.info.key))
         _faasm.actor_delete()

@@ -31,6 +31,13 @@ MAX_CACHED_PATHS = 1024
 _SUPERVISION_FEATURES = {"graceful-cancellation", "session-actors"}
 
 
+class NamedResource(NamedTuple):
+    """What the nodes declare of a resource."""
+
+    amount: int  # In thousandths.
+    is_on_every_node: bool
+
+
 class Capacity(NamedTuple):
     """What the cluster offers to calls."""
 
@@ -42,11 +49,20 @@ class Capacity(NamedTuple):
     memory_used: int = 0
     has_actors: bool = False
     has_supervision: bool = False
+    named_resources: Mapping[str, NamedResource] = {}
 
 
 def _resources(node: Any) -> Any:
     # Nodes of release 0.3 do not tell how much of their memory is for calls.
     return node.get("resources") or {**node["usage"], "memory": node["usage"]["memory_total"] // 2}
+
+
+def _named_resources(nodes: Sequence[Any]) -> dict[str, NamedResource]:
+    declared = [node.get("named_resources") or {} for node in nodes]
+    return {
+        name: NamedResource(round(1000 * sum(it.get(name, 0) for it in declared)), all(name in it for it in declared))
+        for name in set().union(*declared)
+    }
 
 
 class HttpBackend(HttpState, HttpObjects, HttpActors):
@@ -61,6 +77,8 @@ class HttpBackend(HttpState, HttpObjects, HttpActors):
         self.log_to_driver = True
         self.keeps_copies = True
         self.namespace = ""
+        # In thousandths.
+        self.own_resources: dict[str, int] = {}
         # Runs in `faasm.shutdown()`, but not at exit.
         self.before_shutdown: Callable[[], None] = lambda: None
         self._paths: dict[tuple[str, CallOptions], bytes] = {}
@@ -178,7 +196,10 @@ class HttpBackend(HttpState, HttpObjects, HttpActors):
         used = sum(node["memory_used"] for node in nodes)
         had_supervision = self._capacity.has_supervision
         has_supervision = had_supervision or _SUPERVISION_FEATURES <= set(answer.get("features", ()))
-        self._capacity = Capacity(cores, memory, has_scheduling, largest, used, has_actors, has_supervision)
+        named = _named_resources(up)
+        if len(up) < len(answer["nodes"]):
+            named.update(self._capacity.named_resources)  # A node that is down must not change a limit.
+        self._capacity = Capacity(cores, memory, has_scheduling, largest, used, has_actors, has_supervision, named)
         if has_scheduling != had_scheduling or has_supervision != had_supervision:
             self._paths.clear()
         return answer

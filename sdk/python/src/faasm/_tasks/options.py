@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from .._call import CallOptions
-from .._scheduling import Scheduling, parse_cpus, parse_size
+from .._scheduling import Scheduling, parse_amounts, parse_cpus, parse_size
 from .._session import INSIDE
 from ..errors import InvalidArgumentError, NotSupportedError
 from .submission.admission import Limits
@@ -26,7 +26,7 @@ _MAX_MEMORY = 4 << 30
 _MIN_MEMORY_BYTES = 64 << 10
 _RAY_DEFAULT_RETRIES = 3
 # Hints to other systems' schedulers. The cluster shares its cores among calls without them.
-_HINTS = {"cpu", "name", "max_calls", "resources", "enable_task_events", "placement_group"}
+_HINTS = {"cpu", "name", "max_calls", "enable_task_events", "placement_group"}
 _GPU_OPTIONS = {"num_gpus", "gpu", "accelerator_type"}
 _ALIASES = {"max_retries": "retries", "_generator_backpressure_num_objects": "max_ahead"}
 _OPTIONS = {
@@ -43,6 +43,7 @@ _OPTIONS = {
     "policy",
     "requirements",
     "reserve_memory",
+    "resources",
     "retries",
     "retry_exceptions",
     "runtime_env",
@@ -184,8 +185,10 @@ class Options:
         count, ahead = given.get("num_returns", "streaming"), self.given.get("max_ahead")
         self.num_returns = 1 if count == "streaming" else parse_count("num_returns", count, 1)
         self.max_ahead = None if ahead in (None, -1) else parse_count("max_ahead", ahead, 1)
-        # The time limit of a task that starts early would include its wait.
-        self.may_start_early = self.variant.timeout is None
+        # In thousandths.
+        self.resources = {name: amount for name, amount in parse_amounts(given.get("resources")).items() if amount}
+        # The time limit of a task that starts early would include its wait, during which it would hold its resources.
+        self.may_start_early = self.variant.timeout is None and not self.resources
         self.stores_result = True
         # Replaces the function's name in the label of the batch.
         self.label = ""

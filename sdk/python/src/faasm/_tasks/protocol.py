@@ -19,7 +19,8 @@ if TYPE_CHECKING:
 
 # Increment this with any change to the messages, or to a function that their pickles name.
 VERSION = 5
-# That of release 0.4's client. Its messages lack the fields that follow a comment with "Version 5".
+# That of release 0.4's client. Its messages lack the fields that follow a comment with "Version 5". So do the requests
+# that its actors have stored, which get the defaults of the class. Those fields therefore cannot have a factory.
 _VERSION_0_4, _REPLY_FIELDS_0_4 = 4, 7
 WORKER = "faasm._tasks.worker:main"
 
@@ -86,7 +87,7 @@ class Context:
     ignores_unread_errors: bool = False
     # The variables of the environment whose effect on the user's modules is in the overrides.
     overridden_variables: Collection[str] = ()
-    resources: Mapping[str, DeclaredResource] = dataclasses.field(default_factory=dict)
+    resources: Mapping[str, DeclaredResource] | None = None
 
 
 @dataclasses.dataclass
@@ -109,7 +110,7 @@ class Request:
     # Version 5. The token identifies a task that may be retried, or whose caller may complete first.
     token: str = ""
     attempt: int = 0
-    claims: Sequence[ResourceClaim] = ()
+    claims: tuple[ResourceClaim, ...] = ()
     version: int = VERSION  # Stays the last field.
 
     def encode(self) -> bytes:

@@ -174,6 +174,7 @@ def function(target: Any = None, /, **options: Any) -> Any:
             memory: The memory limit, such as `"256MiB"`. It is also the first estimate of what a task uses.
             cpus: The cores to reserve, such as 2, 0.5 or 0. Ray's name is `num_cpus`.
             reserve_memory: The memory to reserve, in bytes or as text.
+            resources: The amounts of named resources that it holds while it runs, such as `{"db": 1}`.
             near: The key of a value, on whose node the task should run.
             timeout: The run time limit in seconds, or as text such as `"5m"`.
             retries: How often to run the task again after it exited, crashed or lost its node; -1 for no limit.

@@ -27,7 +27,7 @@ from .serialization.dependencies import COMMON_MODULES
 from .serialization.encoder import SCALARS, Definitions, Encoder
 from .session import recovery
 from .streams import StreamWriter
-from .submission import cancellation
+from .submission import cancellation, resources
 from .submission.cancellation import Cancellation
 from .submission.promises import Inbox
 
@@ -137,7 +137,10 @@ class _Interrupted(BaseException):
 def _run_interruptibly(request: Request) -> values.Serialized:
     try:
         cancellation.accept()
-        return _run(request)
+        if not request.claims:
+            return _run(request)
+        with resources.held_by_task(_session.backend(), request.claims):
+            return _run(request)
     except KeyboardInterrupt:
         if cancellation.reject() is None:
             raise

@@ -1,7 +1,8 @@
 """Decides which of a process's tasks are in flight. Each of those takes a connection or an instance.
 
 Tasks that reserve different numbers of cores have separate queues, as Ray's scheduling classes do, so that those which
-wait for cores in the cluster do not hold back the others.
+wait for cores in the cluster do not hold back the others. The same goes for named resources, of which the tasks in flight
+never ask for more than there is.
 
 A task that starts *early*, before the futures inside its arguments have completed, occupies a connection and memory
 that their tasks may need. Early tasks therefore have their own, smaller limits. One that exceeds them still starts when
@@ -12,7 +13,10 @@ make no progress, in case they depend on one that has yet to start.
 from __future__ import annotations
 
 import collections
-from typing import Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
+
+if TYPE_CHECKING:
+    from ..protocol import ResourceClaim
 
 T = TypeVar("T")
 
@@ -37,14 +41,23 @@ class Limits(NamedTuple):
     memory: int = 0
 
 
+class _Demand(NamedTuple):
+    """What the tasks of one queue hold."""
+
+    cpus_millis: int | None
+    claims: tuple[ResourceClaim, ...]
+
+
 class Admission(Generic[T]):
     """The tasks that could start, and those in flight. It is not thread-safe."""
 
     def __init__(self) -> None:
-        # By their cores in thousandths. No queue is empty.
-        self._queues: dict[int | None, collections.deque[T]] = {}
+        # No queue is empty.
+        self._queues: dict[_Demand, collections.deque[T]] = {}
+        # The tasks in flight, by their cores in thousandths, and their amounts of named resources.
         self._counts: collections.Counter[int | None] = collections.Counter()
-        self._running: dict[T, int | None] = {}
+        self._claimed: collections.Counter[str] = collections.Counter()
+        self._running: dict[T, _Demand] = {}
         # With their bytes.
         self._early_queue: collections.OrderedDict[T, int] = collections.OrderedDict()
         self._deferred: collections.OrderedDict[T, int] = collections.OrderedDict()
@@ -53,12 +66,12 @@ class Admission(Generic[T]):
         self._early_scale = 1.0
         self._has_progressed = False
 
-    def add(self, task: T, cpus_millis: int | None, is_retry: bool = False) -> None:
+    def add(self, task: T, cpus_millis: int | None, is_retry: bool = False, claims: tuple[ResourceClaim, ...] = ()) -> None:
         """Queues a task that waits for nothing, unless it has started early."""
         if task not in self._early_running:
             if self._early_queue.pop(task, None) or self._deferred.pop(task, None):
                 self._has_progressed = True
-            queue = self._queues.setdefault(cpus_millis, collections.deque())
+            queue = self._queues.setdefault(_Demand(cpus_millis, claims), collections.deque())
             (queue.appendleft if is_retry else queue.append)(task)
 
     def add_early(self, task: T, size: int, is_deferred: bool = False) -> None:
@@ -70,15 +83,20 @@ class Admission(Generic[T]):
 
     def take(self, limits: Limits) -> T | None:
         """Returns a task that may start, and counts it as in flight."""
-        for cpus_millis, queue in self._queues.items():
+        for demand, queue in self._queues.items():
+            cpus_millis, claims = demand
+            if claims and any(self._claimed[it.name] + it.amount > it.resource.capacity for it in claims):
+                continue
             # With small fractions, twice the tasks that fit on a core.
             per_core = max(_IN_FLIGHT_PER_CORE, 2000 // (cpus_millis or 1000))
             if self._counts[cpus_millis] < max(_MIN_IN_FLIGHT, per_core * limits.cores):
                 task = queue.popleft()
                 if not queue:
-                    del self._queues[cpus_millis]
+                    del self._queues[demand]
                 self._counts[cpus_millis] += 1
-                self._running[task] = cpus_millis
+                self._running[task] = demand
+                for claim in claims:
+                    self._claimed[claim.name] += claim.amount
                 return task
         early_tasks = max(limits.early_tasks, min(limits.early_tasks * self._early_scale, limits.max_early_tasks))
         if self._early_queue and len(self._early_running) < early_tasks:
@@ -92,7 +110,10 @@ class Admission(Generic[T]):
     def release(self, task: T) -> None:
         """Ends a task's attempt. A task that is cancelled in an ordinary queue stays there until it is taken."""
         if task in self._running:
-            self._counts[self._running.pop(task)] -= 1
+            cpus_millis, claims = self._running.pop(task)
+            self._counts[cpus_millis] -= 1
+            for claim in claims:
+                self._claimed[claim.name] -= claim.amount
         else:
             self._early_queue.pop(task, None)
             self._deferred.pop(task, None)

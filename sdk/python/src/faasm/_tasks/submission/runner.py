@@ -16,7 +16,7 @@ import types
 import warnings
 import weakref
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from ..._future import Future, weak_callback
 from ..._session import INSIDE
@@ -26,11 +26,12 @@ from ..environment import DriverEnvironment
 from ..generator import ObjectRefGenerator
 from ..printing import abandoned_calls
 from ..printing.unread_errors import UnreadErrors, are_ignored_by_environment
-from ..protocol import Context, Request
+from ..protocol import Context, Request, ResourceClaim
 from ..refs import ObjectRef
 from ..serialization.encoder import Definitions, Encoded, Encoder
 from ..store import LARGE, Stored
 from ..streams import StreamReader
+from . import resource_claims
 from .admission import Admission
 from .cancellation import UNWINDING_SECONDS
 from .task import Task
@@ -92,6 +93,7 @@ class Runner:
         # In a task, a call may outlive its caller. An actor collects all outcomes.
         self.may_abandon_calls = False
         self._token_prefix = os.urandom(8).hex()
+        self._undeclared: set[str] = set()
         self.warnings: set[str] = set()
         # In a task: whether its reply carries them.
         self.returns_warnings = False
@@ -167,6 +169,8 @@ class Runner:
             options.scheduling.warn_about_lowering(request.context.node_cores)
         request.function, request.num_returns = self._encode_function(function, encoder), options.num_returns
         request.stores_result = options.stores_result
+        if options.resources:
+            request.claims = self._claims(options.resources, request.context)
         if options.retries or self.may_abandon_calls:
             request.token = self.new_token()
         label = self._label_prefix + (options.label or label_of(function))[-_LABEL_CHARACTERS:]
@@ -182,6 +186,16 @@ class Runner:
                 # Hundreds of tasks could start before the first one reports its load time.
                 self.target.observe(entry.definition, entry.load_estimate, options.variant, may_block=True)
         return task
+
+    def _claims(self, wanted: Mapping[str, int], context: Context) -> tuple[ResourceClaim, ...]:
+        declared = context.resources or {}
+        if not INSIDE and not wanted.keys() <= declared.keys() | self._undeclared:
+            cast(Any, self.backend).refresh_capacity()  # A node may have declared it lately.
+            declared = context.resources = resource_claims.declared_resources(self.backend, self.target.store().prefix)
+            self._undeclared |= wanted.keys() - declared.keys()
+        for text in resource_claims.warnings_about(self.backend, wanted, declared):
+            self.warn_once(text)
+        return resource_claims.claims_of(wanted, declared)
 
     def _encode_function(self, function: Any, encoder: Encoder) -> values.Serialized:
         if type(function) is not Batch:
@@ -201,6 +215,7 @@ class Runner:
         context = self._environment.new_context()
         context.has_objects = self.backend.has_scheduling()
         context.ignores_unread_errors = are_ignored_by_environment()
+        context.resources = resource_claims.declared_resources(self.backend, self.target.store().prefix)
         context.namespace = getattr(self.backend, "namespace", "")
         limits = self.target.limits()
         context.node_cores, context.cluster_memory = limits.node_cores, limits.memory
@@ -241,7 +256,7 @@ class Runner:
             )
 
     def warn_once(self, text: str) -> None:
-        """Warns about a task that has completed. It is too late for a filter to turn that into an exception."""
+        """Warns from any thread, so it never raises, even if a filter turns warnings into exceptions."""
         if text not in self.warnings and len(self.warnings) < _MAX_WARNINGS:
             self.warnings.add(text)
             if self.returns_warnings:
@@ -282,7 +297,7 @@ class Runner:
             self._admission.add_early(task, size, is_deferred=task.future._promise_depth > _MAX_PROMISE_DEPTH)
         else:
             task.future._promise_depth = 0
-            self._admission.add(task, wanted.cpus_millis, is_retry)
+            self._admission.add(task, wanted.cpus_millis, is_retry, task.request.claims)
 
     def unblock(self, task: Task, required: int, promisable: int) -> None:
         """Counts futures of a task's arguments as completed."""
