@@ -34,7 +34,18 @@ class CallOptions:
     run the call again after a node was lost; it does not cover other failures.
     """
 
-    __slots__ = ("actor", "args", "env", "is_interruptible", "node", "policy", "ranks", "retries", "scheduling", "timeout")
+    __slots__ = (
+        "actor",
+        "args",
+        "env",
+        "is_interruptible",
+        "node",
+        "policy",
+        "ranks",
+        "retries",
+        "scheduling",
+        "timeout",
+    )
 
     def __init__(
         self,

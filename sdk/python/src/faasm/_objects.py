@@ -24,7 +24,7 @@ def object_origin(reference: bytes) -> str:
 
 
 class ObjectReader(io.RawIOBase):
-    """Reads an object from its start, straight into the caller's buffers."""
+    """Reads an object straight into the caller's buffers."""
 
     def __init__(self, reference: bytes) -> None:
         self.reference = reference
@@ -33,8 +33,21 @@ class ObjectReader(io.RawIOBase):
     def readable(self) -> bool:
         return True
 
+    def seekable(self) -> bool:
+        return True
+
+    def tell(self) -> int:
+        return self.offset
+
+    def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
+        position = offset + (0, self.offset, object_size(self.reference))[whence]
+        if position < 0:
+            raise ValueError(f"negative seek position {position}")
+        self.offset = position
+        return position
+
     def readinto(self, buffer: Any) -> int:
-        if self.offset == object_size(self.reference):
+        if self.offset >= object_size(self.reference):
             return 0
         count = self.fetch(buffer)
         self.offset += count

@@ -51,7 +51,10 @@ def _copy_as(cls: Any, error: BaseException) -> Any:
     copy = base.__new__(cls, *arguments)
     base.__init__(copy, *arguments)
     slots = [name for owner in type(error).__mro__ for name, it in vars(owner).items() if _is_slot(owner, it)]
-    attributes = {**(state[0] if state else {}), **{name: getattr(error, name) for name in slots if hasattr(error, name)}}
+    attributes = {
+        **(state[0] if state else {}),
+        **{name: getattr(error, name) for name in slots if hasattr(error, name)},
+    }
     for name, value in attributes.items():
         object.__setattr__(copy, name, value)
     return copy

@@ -45,7 +45,21 @@ from .alarms import Alarms
 from .errors import ActorDiedError, ActorExit, ActorUnavailableError, died_of
 from .late_results import PartialResult, Tickets
 from .options import declared_options
-from .protocol import CALL, COLLECT, READY, RELEASE, RESTART, RESUME, SETTLE, TERMINATE, UPGRADE, Late, Message, Reply, Spec
+from .protocol import (
+    CALL,
+    COLLECT,
+    READY,
+    RELEASE,
+    RESTART,
+    RESUME,
+    SETTLE,
+    TERMINATE,
+    UPGRADE,
+    Late,
+    Message,
+    Reply,
+    Spec,
+)
 from .records import RestartRecord
 
 _exit = os._exit

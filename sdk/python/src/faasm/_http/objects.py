@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import json
 import time
 from collections.abc import Sequence
@@ -39,6 +40,10 @@ class _Reader(ObjectReader):
                 if time.monotonic() > deadline:
                     raise
             time.sleep(RECONNECT_INTERVAL)
+
+    def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
+        self._end_download()
+        return super().seek(offset, whence)
 
     def close(self) -> None:
         self._end_download()

@@ -47,6 +47,7 @@ def install() -> None:
     _patches["flask.testing"] = frameworks.patch_flask_testing
     _patches["django.test.client"] = frameworks.patch_django_testing
     _patches["joblib.parallel"] = joblib_backends.patch
+    _patches["partd.file"] = _share_temporary_stores
     _patches["numpy._core._ufunc_config"] = _warn_about_error_modes
     # WASI has no other ids, and libraries only use them to tell threads apart.
     _thread.get_native_id = _thread.get_ident
@@ -97,6 +98,20 @@ def _run_anyio_inline(to_thread: Any) -> None:
 
     __import__("anyio.lowlevel")
     to_thread.run_sync = run_sync
+
+
+def _share_temporary_stores(module: Any) -> None:
+    """Covers a task that pickles its own result, as under Dask's scheduler for process pools. See `_tasks.shuffles`."""
+
+    def reduce_ex(file: Any, protocol: int) -> object:
+        if "faasm._tasks.worker" in sys.modules and file.path in module.cleanup_files:
+            from .._tasks import shuffles
+
+            shuffles.share(file)
+            return file.__reduce__()
+        return object.__reduce_ex__(file, protocol)
+
+    module.File.__reduce_ex__ = reduce_ex
 
 
 def _warn_about_error_modes(config: Any) -> None:

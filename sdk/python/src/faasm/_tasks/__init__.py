@@ -1,6 +1,6 @@
 """Tasks: Python functions that a driver, or another task, runs in the cluster.
 
-`remote_function`, `mapping`, `executor`, `refs` and `generator` are the public API. A task takes these steps:
+`remote_function`, `executor`, `refs` and `generator` are the public API. A task takes these steps:
 
 1. The runner of this process, which is in `current`, builds a `protocol.Request`.
 2. `serialization` turns the function and the arguments into `values`. `functions` and `classes` send code by value,
@@ -12,6 +12,8 @@
 6. In the cluster, `worker.main` adopts the driver's context, calls the function, and returns a `protocol.Reply`.
    `streams` sends the items of a generator, and `printing` its output. `protocol_v1` serves the client of release 0.3.
 7. `submission` retries the task, or completes its `refs.ObjectRef`.
+
+`mapped_arrays`, `sent_files` and `shuffles` stand in for the objects of numpy, fsspec and Dask that refer to local files.
 
 Pickles name the modules in this directory, and a driver, its tasks and a stored actor may have different releases of
 this package. These modules therefore never move. No pickle names a module of a subpackage.

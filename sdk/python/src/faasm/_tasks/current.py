@@ -20,6 +20,8 @@ T = TypeVar("T")
 # In a task: what its nested tasks inherit.
 deployment: Deployment | None = None
 context: Context | None = None
+# Those of its request.
+token, attempt = "", 0
 # Whether its caller shows the warnings in its reply.
 returns_warnings = False
 existing: Runner | None = None

@@ -9,6 +9,9 @@ from collections.abc import Mapping, Sequence
 from concurrent.futures import Future
 from typing import Any
 
+from ..errors import NotSupportedError
+from . import mapped_arrays
+
 # The index of a value. A future stands for itself, because as an argument it would be replaced by its result.
 Index = int | Future
 # A job's function, arguments and keyword arguments.
@@ -35,7 +38,11 @@ def run_jobs(jobs: list[JobIndices], *values: Any) -> list[Any]:
     def value(index: Index) -> Any:
         return values[index] if isinstance(index, int) else index
 
-    return [
+    results = [
         value(function)(*map(value, args), **{name: value(index) for name, index in kwargs.items()})
         for function, args, kwargs in jobs
     ]
+    # joblib's documentation recommends a memmap for the output of jobs.
+    if change := mapped_arrays.take_change():
+        raise NotSupportedError(f"a job {change}")
+    return results

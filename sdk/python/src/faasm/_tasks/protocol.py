@@ -128,7 +128,9 @@ class Request:
             raise DeploymentError(
                 "the faasm package and the faasm command are from different releases; update the older"
             )
-        return cls(function, args, kwargs, Context(*context), Deployment(*deployment), *others, version=version)
+        request = cls(function, args, kwargs, Context(*context), Deployment(*deployment), *others)
+        request.version = version
+        return request
 
     @property
     def attempt_token(self) -> str:

@@ -11,6 +11,7 @@ import contextlib
 import copyreg
 import hashlib
 import io
+import json
 import os
 import pickle
 import threading
@@ -25,6 +26,7 @@ from .._objects import MAX_RELEASED, object_size
 from .._retry import retrying
 from ..errors import FaasmError, NodeLostError, NotFoundError, QuotaExceededError
 from .session import recovery
+from .submission.channel import read_value
 
 if TYPE_CHECKING:
     from .._backend import Backend
@@ -41,6 +43,8 @@ _MAX_FIRST_INLINE = 4 << 20
 # Bounds on the recent arguments that are kept for comparison.
 _RECENT_VALUES = 32
 _RECENT_BYTES = 512 << 20
+_RECENT_FILES = 4
+_INDEX_SUFFIX = "-index"
 
 _handles: weakref.WeakValueDictionary[str | bytes, Stored] = weakref.WeakValueDictionary()
 
@@ -156,6 +160,8 @@ class Store:
         self._lock = threading.Lock()
         self._deletion_lock = threading.RLock()
         self._recent: list[tuple[bytes, Stored | None]] = []
+        # The contents of large files that were sent lately, since further tasks may read other parts of them.
+        self.recent_files: collections.deque[Stored] = collections.deque(maxlen=_RECENT_FILES)
 
     def is_local(self) -> bool:
         """Tells whether this is a driver's own store, and not one that it has inherited through a fork."""
@@ -187,6 +193,13 @@ class Store:
             if self.collect is not None:
                 self.collect()
             return self._add(parts, in_state)
+
+    def add_index(self) -> Stored:
+        """Creates an empty log of JSON objects. Each has the `key` of a value, which is deleted with the log."""
+        key = self.new_key() + _INDEX_SUFFIX
+        stored = Stored(key, self)
+        retrying(lambda: self.backend.state_set(key, b""))
+        return stored
 
     def _add(self, parts: Sequence[Bytes], in_state: bool) -> Stored:
         if self.has_objects() and not in_state:
@@ -236,6 +249,7 @@ class Store:
         """Releases the arguments that were kept only for comparison."""
         with self._lock:
             self._recent.clear()
+            self.recent_files.clear()
 
     def release(self, key: str | bytes) -> None:
         """Has an object deleted soon. This takes no lock, so a finalizer may call it."""
@@ -259,8 +273,14 @@ class Store:
             self.backend.object_release(references)
         for key in keys:
             if isinstance(key, str):
-                with contextlib.suppress(NotFoundError):
-                    self.backend.state_delete(key)
+                for value_key in [*self._indexed_by(key), key]:
+                    with contextlib.suppress(NotFoundError):
+                        self.backend.state_delete(value_key)
+
+    def _indexed_by(self, key: str) -> list[str]:
+        if not key.endswith(_INDEX_SUFFIX):
+            return []
+        return [json.loads(line)["key"] for line in read_value(self.backend, key).splitlines()]
 
     def release_all(self) -> None:
         """Deletes all objects, also those that are still referenced."""

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from .. import _session
 from ..errors import CallCancelledError
-from . import classes, current, environment, protocol_v1, values
+from . import classes, current, environment, mapped_arrays, protocol_v1, sent_files, values
 from .errors import add_memory_hint
 from .inheritance import log_files, missed_variables
 from .overrides import Override
@@ -201,15 +201,19 @@ def _encode_result(request: Request, value: Any) -> values.Serialized:
     if type(value) in SCALARS:
         return cast("values.Serialized", value)
     encoder = _encoder(request.origin)
+    encoder.is_for_task = request.version == VERSION
     return encoder.encode_result(value) if request.stores_result else encoder.encode(value)
 
 
 def _report_side_effects(request: Request, reply: Reply) -> None:
     reply.warnings = missed_variables.take_warnings(request.context)
+    if change := mapped_arrays.take_change():
+        reply.warnings.append(f"a task {change}")
     if current.existing is not None:
         current.existing.detach()
         reply.warnings += current.existing.warnings
         reply.retained_keys = list(current.existing.target.store().retained)
+    reply.written_files = sent_files.take_written(lambda content: _encoder(request.origin).encode_result(content))
     if driver_files is not None and driver_files.uses_tmp:
         reply.scratch_files = driver_files.scratch_entries()
     if isinstance(output.captured, bytearray):
@@ -217,7 +221,8 @@ def _report_side_effects(request: Request, reply: Reply) -> None:
         sys.stderr.flush()
         reply.log = bytes(output.captured)
     if current.existing is not None:
-        owned = [stored for stored in values.stored_in(reply.outcome) if stored.owner is not None]
+        parts = values.stored_in(reply.outcome, *(file.content for file in reply.written_files))
+        owned = [stored for stored in parts if stored.owner is not None]
         reply.owned_keys = [stored.key for stored in owned]
         for stored in owned:
             stored.owner = None
@@ -237,6 +242,7 @@ def _serve(data: bytes) -> bytes:
     del data
     request = protocol_v1.upgrade_request(fields) if type(fields) is tuple else Request.from_fields(fields)
     adopt(request)
+    current.token, current.attempt = request.token, request.attempt
     current.returns_warnings = request.version == VERSION
     if request.is_nested:
         output.captured = bytearray()

@@ -40,6 +40,7 @@ from ..values import (
     portable_dtype,
     reference_at,
 )
+from . import local_data
 from .captures import Captures
 from .dependencies import Dependencies
 from .source import CodeTable
@@ -134,6 +135,10 @@ class _Pickler(pickle.Pickler):
             return getattr, (os, "environ" if value is os.environ else "environb")
         if not INSIDE and kind.__name__ in ("LongDoubleDType", "CLongDoubleDType"):
             portable_dtype(value)
+        if self.encoder.is_for_task and (reduction := local_data.reduce(value, self.encoder)) is not None:
+            if is_importable(kind):
+                dependencies.add(kind.__module__)
+            return reduction
         if hasattr(kind, "_faasm_variant"):
             dependencies.update(filter(None, [value._faasm_variant]))
             if self.encoder.pending is not None and hasattr(kind, "_faasm_reduce"):
@@ -231,6 +236,7 @@ class Definitions:
 
     def _define(self, value: Any) -> _Entry:
         pickler = DefinitionPickler(Encoder(self))
+        pickler.encoder.is_for_task = not isinstance(value, type)
         start = time.thread_time()
         try:
             pickler.dump(value)
@@ -292,6 +298,10 @@ class Encoder:
     _is_result = False
     # Whether the message will have its own copies of all stored objects.
     is_exported = False
+    # Whether the receiver is a task or its caller. An actor may have an earlier release of this package.
+    is_for_task = False
+    # Not None if the receiver cannot see the driver's files: those that it may write, with their modes.
+    written_paths: dict[str, str] | None = None
 
     def __init__(self, definitions: Definitions) -> None:
         self.definitions = definitions

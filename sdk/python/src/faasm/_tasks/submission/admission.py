@@ -66,7 +66,9 @@ class Admission(Generic[T]):
         self._early_scale = 1.0
         self._has_progressed = False
 
-    def add(self, task: T, cpus_millis: int | None, is_retry: bool = False, claims: tuple[ResourceClaim, ...] = ()) -> None:
+    def add(
+        self, task: T, cpus_millis: int | None, is_retry: bool = False, claims: tuple[ResourceClaim, ...] = ()
+    ) -> None:
         """Queues a task that waits for nothing, unless it has started early."""
         if task not in self._early_running:
             if self._early_queue.pop(task, None) or self._deferred.pop(task, None):

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from ..._driver_files.server import FileServer
     from ..deployment.target import Target
     from ..inheritance.variables import ModuleVariables
-    from ..options import Options
+    from ..options import Options, Variant
 
 # A character has at most 4 bytes, so a label with its prefix stays well below the limit of 256.
 _LABEL_CHARACTERS = 28
@@ -118,6 +118,13 @@ class Runner:
         encoder.shares = True
         return encoder
 
+    def _task_encoder(self, variant: Variant) -> Encoder:
+        encoder = self.encoder()
+        if not variant.actor:
+            encoder.is_for_task = True
+            encoder.written_paths = None if INSIDE or self.file_server is not None else {}
+        return encoder
+
     def new_token(self) -> str:
         """Returns a text that identifies a call."""
         return f"{self._token_prefix}-{next(self._numbers)}"
@@ -162,7 +169,7 @@ class Runner:
         """Serializes a task and deploys what it needs, without submitting it."""
         if self.last_mailbox is not None:
             self.turn_to(None)
-        encoder = self.encoder()
+        encoder = self._task_encoder(options.variant)
         request = Request(None, *encoder.encode_arguments(args, kwargs), self._context(), is_nested=INSIDE)
         # Nested tasks would repeat the warning for each parent.
         if options.scheduling.exceeds(request.context.node_cores) and not INSIDE:

@@ -13,8 +13,15 @@ from typing import TYPE_CHECKING, Any, cast
 
 from ..._future import Future
 from ..._session import INSIDE
-from ...errors import CallCancelledError, CallFailedError, LimitExceededError, NodeLostError, NotFoundError, TimedOutError
-from .. import classes, values
+from ...errors import (
+    CallCancelledError,
+    CallFailedError,
+    LimitExceededError,
+    NodeLostError,
+    NotFoundError,
+    TimedOutError,
+)
+from .. import classes, sent_files, values
 from ..errors import RemoteTraceback
 from ..printing.output import LogPrinter
 from ..protocol import Reply, Request
@@ -223,6 +230,8 @@ class Task:
                     self.stream.collected = cast("list[values.Serialized]", reply.outcome)
                 else:
                     value = load_result(reply.outcome)
+                if reply.written_files and not is_retried:
+                    sent_files.receive(reply.written_files, self.encoder.written_paths)
         except Exception as cause:  # noqa: BLE001 - The future reports it.
             error = cause
         except BaseException:

@@ -1,0 +1,119 @@
+"""Lets a task use an fsspec `OpenFile` for one of the driver's files, as in Dask's `read_text` and `to_textfiles`.
+
+A file for reading is sent with the task. What the task writes comes back in its reply, and the driver writes the file.
+"""
+
+from __future__ import annotations
+
+import io
+import mmap
+import os
+import weakref
+from collections.abc import Callable, Iterable
+from typing import IO, TYPE_CHECKING, Any
+
+from .. import _session
+from . import values
+from .protocol import WrittenFile
+from .store import MAX_INLINE_RESULT, Store, Stored
+
+if TYPE_CHECKING:
+    from .serialization.encoder import Encoder
+
+# On a driver: the large files that are in the cluster, by their paths, sizes and times.
+_uploaded: weakref.WeakValueDictionary[tuple[str, int, int], Stored] = weakref.WeakValueDictionary()
+# In a task: what it and its nested tasks have written, in order.
+_written: list[WrittenFile] = []
+_open_writers: weakref.WeakSet[_Writer] = weakref.WeakSet()
+
+
+class DriverFile:
+    """Stands for the local file system in an `OpenFile`, which uses only `open`."""
+
+    protocol = ("file", "local")
+
+    def __init__(self, content: bytes | values.ValueRef[bytes] | None) -> None:
+        self.content = content
+
+    def open(self, path: str, mode: str = "rb") -> IO[bytes]:
+        """Returns the file."""
+        if not _session.INSIDE:
+            return open(path, mode)
+        if self.content is None:
+            return _Writer(path, mode)
+        if isinstance(self.content, bytes):
+            return io.BytesIO(self.content)
+        assert isinstance(self.content.serialized, Stored), "a large file should be stored"
+        return self.content.serialized.open()
+
+
+class _Writer(io.BytesIO):
+    def __init__(self, path: str, mode: str) -> None:
+        super().__init__()
+        self.name = path
+        self._mode = mode
+        _open_writers.add(self)
+
+    def close(self) -> None:
+        if self.closed:
+            return
+        content = self.getvalue()
+        super().close()
+        _written.append(WrittenFile(self.name, self._mode, content))
+        # A program of release 0.4 expects the file there, if it has created the directory in the cluster too.
+        directory = os.path.dirname(self.name)
+        if os.path.isdir(directory) and not f"{directory}/".startswith(("/tmp/", "/opt/")):
+            with open(self.name, self._mode) as file:
+                file.write(content)
+
+
+def reduce(file: Any, encoder: Encoder) -> Any:
+    """Returns the pickle reduction of an `OpenFile`."""
+    if encoder.written_paths is None or type(file.fs).__name__ != "LocalFileSystem":
+        return NotImplemented
+    path, mode = os.path.abspath(file.path), file.mode.replace("t", "").replace("b", "") + "b"
+    if mode in ("wb", "ab", "xb"):
+        encoder.written_paths[path] = mode
+        content = None
+    elif mode == "rb" and os.path.isfile(path):
+        content = _content_of(path, encoder.definitions.store())
+    else:
+        return NotImplemented  # It may be in the cluster.
+    constructor, (_, _, *options) = file.__reduce__()
+    return constructor, (DriverFile(content), path, *options)
+
+
+def _content_of(path: str, store: Store) -> bytes | values.ValueRef[bytes]:
+    with open(path, "rb") as file:
+        status = os.fstat(file.fileno())
+        if status.st_size <= MAX_INLINE_RESULT:
+            return file.read()
+        identity = path, status.st_size, status.st_mtime_ns
+        stored = _uploaded.get(identity)
+        if stored is None or stored.owner is not store:
+            mapped = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
+            stored = _uploaded[identity] = store.add([memoryview(mapped)])
+            store.recent_files.append(stored)
+    return values.ValueRef(stored)
+
+
+def take_written(encode: Callable[[bytes], values.Serialized]) -> list[WrittenFile]:
+    """In a task, returns the files for its reply."""
+    for writer in list(_open_writers):
+        writer.close()
+    files = [file._replace(content=encode(file.content)) if type(file.content) is bytes else file for file in _written]
+    _written.clear()
+    return files
+
+
+def receive(files: Iterable[WrittenFile], written_paths: dict[str, str] | None) -> None:
+    """Writes the files in a reply, or in a task, passes them on."""
+    if _session.INSIDE:
+        _written.extend(files)
+        return
+    for path, mode, content in files:
+        if (written_paths or {}).get(path) != mode:
+            raise PermissionError(f"a task cannot write {path!r} on the driver, which has not sent it that file")
+        os.makedirs(os.path.dirname(path), exist_ok=True)
+        with open(path, mode) as file:
+            file.write(values.load(content))

@@ -1,0 +1,29 @@
+"""Pickles the objects of libraries that refer to local files, and so would silently lose data in another process."""
+
+from __future__ import annotations
+
+import sys
+from typing import TYPE_CHECKING, Any
+
+from .. import mapped_arrays
+
+if TYPE_CHECKING:
+    from .encoder import Encoder
+
+
+def reduce(value: Any, encoder: Encoder) -> Any:
+    """Returns a reduction, or `NotImplemented` for an ordinary value of such a type. For other types, returns None."""
+    kind = type(value)
+    module = kind.__module__
+    if module == "numpy" and kind.__name__ in ("ndarray", "memmap"):
+        filename = mapped_arrays.shared_file_of(value)
+        return NotImplemented if filename is None else mapped_arrays.reduce(value, filename)
+    if module == "fsspec.core" and kind.__name__ == "OpenFile":
+        from .. import sent_files
+
+        return sent_files.reduce(value, encoder)
+    if "partd.file" in sys.modules and module in ("partd.file", "faasm._tasks.shuffles"):
+        from .. import shuffles
+
+        return shuffles.reduce(value, encoder.definitions.has_driver_files)
+    return None
