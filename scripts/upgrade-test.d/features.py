@@ -248,7 +248,7 @@ def backup(trial: Trial) -> None:
     trial.cluster.faasm(trial.new if trial.is_finalized else trial.old, "restore", file, "--verify")
 
 
-@feature("results", "actors", "named_actors", "reservations", language="python")
+@feature("results", "actors", "named_actors", "reservations", "cancellation", language="python")
 def python(trial: Trial, variant: str) -> None:
     driver = [sys.executable, "-B", str(GUESTS / "driver.py"), variant]
     trial.cluster.run(trial.new, "env", f"PYTHONPATH={REPO}/sdk/python/src", *driver)

@@ -36,6 +36,7 @@ mod quick {
 mod long {
     modules!(
         actor_faults,
+        actor_upgrades,
         actors,
         backends,
         builder,
@@ -54,7 +55,8 @@ mod long {
         runtime,
         same_api,
         serialization,
-        tasks
+        tasks,
+        unattended
     );
 }
 

@@ -1,7 +1,10 @@
 """Uses the feature of the Python client that its argument selects."""
 
+import contextlib
 import os
 import sys
+import time
+import warnings
 from collections.abc import Iterator
 from typing import Any
 
@@ -24,6 +27,27 @@ def generate() -> Iterator[int]:
     yield from range(3)
 
 
+def work(key: str) -> None:
+    try:
+        faasm.state.set(key, b"started")
+        time.sleep(600)
+    finally:
+        faasm.state.set(key, b"unwound")
+
+
+def cancel() -> None:
+    key = f"cancelled-{os.urandom(8).hex()}"
+    future = remote(work)(key)
+    while not faasm.state.exists(key):
+        assert not faasm.wait([future], timeout=0.05)[0], future.exception()
+    # Before the upgrade is finalized, this names the command that does so.
+    warnings.simplefilter("error", RuntimeWarning)
+    faasm.cancel(future)
+    with contextlib.suppress(faasm.exceptions.TaskCancelledError):
+        future.result()
+    assert faasm.state.get(key) == b"unwound"
+
+
 class Counter:
     count = 0
 
@@ -41,6 +65,8 @@ def main(feature: str) -> None:
         sizes = [remote(measure)(remote(produce, policy="spread", num_cpus=1)()) for _ in range(6)]
         assert faasm.get(sizes) == [SIZE] * 6
         assert [faasm.get(item) for item in remote(generate)()] == [0, 1, 2]
+    elif feature == "cancellation":
+        cancel()
     elif feature == "reservations":
         assert faasm.get(remote(measure, cpus=0.5)(b"hi")) == 2
     else:

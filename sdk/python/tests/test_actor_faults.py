@@ -73,3 +73,50 @@ class ThreeNodes(unittest.TestCase):
             print(paying.result(), payee.add.remote(0).result())
             """)
         self.assertEqual(done.stdout.split(), ["30", "30"])
+
+    def test_a_drain_reopens_files_runs_the_wake_hook_and_names_what_is_lost(self):
+        with Cluster(nodes=3) as cluster:
+            done = cluster.python("""
+            import asyncio, os, sqlite3, time, faasm
+            backend = faasm._session.backend()
+            def node_of(actor):
+                listed = backend.request("GET", "/v1/actors").json()["actors"]
+                return next(it["node"] for it in listed if it["key"] == actor._actor_id)
+            @faasm.remote
+            class Store:
+                def __init__(self, name):
+                    self.database = sqlite3.connect(f"/{name}.db")
+                    self.database.execute("create table rows (value)")
+                    self.journal = open(f"/{name}.log", "w", buffering=1)
+                    open("/tmp/cache", "w").close()
+                def add(self, value):
+                    with self.database:
+                        self.database.execute("insert into rows values (?)", [value])
+                    print(value, file=self.journal)
+                    return self.database.execute("select sum(value) from rows").fetchone()[0], open(self.journal.name).read()
+            @faasm.remote
+            class Cache:
+                wakes = 0
+                def __init__(self, name):
+                    open("/tmp/cache", "w").close()
+                async def __faasm_wake__(self):
+                    await asyncio.sleep(0.05)
+                    self.wakes += 1
+                    open("/tmp/cache", "w").close()
+                async def add(self, value):
+                    return self.wakes, os.listdir("/tmp")
+            def on_first_node(actor_class):
+                while True:
+                    actor = actor_class.remote(os.urandom(8).hex())
+                    actor.add.remote(1).result()
+                    if node_of(actor) == "n1":
+                        return actor
+                    faasm.kill(actor)
+            store, cache = on_first_node(Store), on_first_node(Cache)
+            backend.request("PUT", "/v1/nodes/n1/drain")
+            while "n1" in (node_of(store), node_of(cache)):
+                time.sleep(0.1)
+            print(faasm.get([store.add.remote(2), cache.add.remote(2), cache.add.remote(3)]))
+            """)
+        self.assertEqual(done.stdout, "[(3, '1\\n2\\n'), (1, ['cache']), (1, ['cache'])]\n")
+        self.assertRegex(done.stderr, r'^faasm: warning: the actor Store .*"/tmp/cache".*__faasm_wake__\n$')

@@ -11,8 +11,8 @@ import support  # noqa: F401
 
 from faasm._http import binary
 from faasm._tasks.deployment.distributions import Distribution, choose_requirements
-from faasm._tasks.errors import DeploymentError
 from faasm._tasks.deployment.modules import Modules
+from faasm._tasks.errors import DeploymentError
 
 
 class Deployment(unittest.TestCase):

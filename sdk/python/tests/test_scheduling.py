@@ -6,11 +6,11 @@ from unittest import mock
 
 import support  # noqa: F401 - Selects this checkout.
 
+from faasm._tasks.options import Options
+from faasm._tasks.session.spool import Spool
 from faasm._tasks.submission.admission import Admission, Limits
 from faasm._tasks.submission.channel import ChannelReader, ChannelWriter
-from faasm._tasks.options import Options
 from faasm._tasks.submission.runner import Batch, label_of
-from faasm._tasks.session.spool import Spool
 from faasm._tasks.submission.task import Task
 from faasm.errors import LimitExceededError, NodeLostError, NotFoundError
 

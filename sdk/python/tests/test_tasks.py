@@ -491,6 +491,27 @@ class Modules(unittest.TestCase):
         self.assertEqual(done.stdout, "True\n3\n")
 
     @needs_numpy
+    @unittest.skipUnless(all(map(find_spec, ["numpy", "joblib"])), "numpy or joblib is not installed")
+    def test_a_write_to_a_memmap_is_not_silently_lost(self):
+        done = cluster.python("""
+            import faasm, joblib, numpy as np
+            from faasm.util.joblib import register_faasm
+            register_faasm()
+            output = np.memmap("output.bin", dtype=int, shape=(4, 2), mode="w+")
+            def fill(array):
+                array[1] = 7
+            print(joblib.Parallel(2, backend="faasm")(joblib.delayed(len)(it) for it in (output, output.T)))
+            for array in output, np.asarray(output)[:, 1]:
+                try:
+                    joblib.Parallel(2, backend="faasm")([joblib.delayed(fill)(array)])
+                except faasm.errors.NotSupportedError as error:
+                    print("output.bin" in str(error))
+            faasm.function(lambda: fill(output)).remote().result()
+        """)
+        self.assertEqual(done.stdout, "[4, 2]\nTrue\nTrue\n")
+        self.assertEqual(done.stderr.count("a task wrote to its copy of the memmap"), 1, done.stderr)
+
+    @needs_numpy
     @unittest.skipUnless(importlib.util.find_spec("numpy"), "numpy is not installed")
     def test_numpy_reports_what_differs_in_the_cluster(self):
         done = cluster.python("""

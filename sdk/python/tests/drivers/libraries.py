@@ -1,6 +1,9 @@
 """Dask and joblib on a cluster, compared with their own schedulers."""
 
+import gc
 import multiprocessing
+import os
+import tempfile
 import threading
 import time
 import unittest
@@ -31,6 +34,38 @@ class Dask(unittest.TestCase):
             self.assertEqual(dask.compute(squares, counts), dask.compute(squares, counts, scheduler="sync"))
             self.assertTrue(place.compute())
             self.assertRaises(ZeroDivisionError, (squares / 0).compute)
+
+    def test_groupby_shuffles_through_the_cluster_and_leaves_nothing_behind(self) -> None:
+        groups = dask.bag.range(3000, npartitions=5).groupby(lambda x: x % 7, npartitions=3, blocksize=400)
+        expected = {key: sorted(items) for key, items in groups.compute(scheduler="sync")}
+        with faasm.Executor() as executor:
+            self.assertEqual({key: sorted(items) for key, items in groups.compute(scheduler=executor)}, expected)
+        deadline = time.monotonic() + 30
+        while any("-index" in key for key in faasm.state.keys("faasm.tasks/")):
+            self.assertLess(time.monotonic(), deadline, "the shuffled data should be deleted")
+            gc.collect()
+            time.sleep(0.05)
+
+    def test_a_retried_task_adds_its_part_of_a_shuffle_once(self) -> None:
+        def fail_once(number: int) -> int:
+            if number == 90 and faasm.state.update("attempts", lambda old: (old or b"") + b".") == b".":
+                os._exit(1)
+            return number % 2
+
+        groups = dask.bag.range(100, npartitions=2).groupby(fail_once, blocksize=10)
+        with faasm.Executor(retries=1) as executor:
+            self.assertEqual([len(items) for _, items in groups.compute(scheduler=executor)], [50, 50])
+        self.assertGreater(len(faasm.state.get("attempts")), 1)
+
+    def test_text_files_are_written_and_read_on_the_driver(self) -> None:
+        lines = [f"é {number}" * 40 for number in range(12_000)]
+        bag = dask.bag.from_sequence(lines, npartitions=2)
+        with tempfile.TemporaryDirectory() as root, faasm.Executor() as pool, dask.config.set(scheduler=pool):
+            for suffix, options in (".txt", {"blocksize": 500_000}), (".gz", {}):
+                actual = bag.to_textfiles(f"{root}/actual/*{suffix}")
+                expected = bag.to_textfiles(f"{root}/expected/*{suffix}", scheduler="sync")
+                self.assertEqual(list(map(os.path.getsize, actual)), list(map(os.path.getsize, expected)))
+                self.assertEqual([line.strip() for line in dask.bag.read_text(actual, **options).compute()], lines)
 
     def test_the_cluster_determines_how_many_tasks_are_in_flight(self) -> None:
         for limit, expected in [(None, 2 * faasm.cluster_resources()["CPU"]), (3, 3)]:

@@ -11,8 +11,8 @@ from unittest import mock
 
 import faasm
 from faasm import errors
-from faasm._tasks.submission import waits
 from faasm._tasks.current import runner
+from faasm._tasks.submission import waits
 
 PATIENCE = 60
 CORES = 3

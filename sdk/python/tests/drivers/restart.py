@@ -6,8 +6,8 @@ import time
 import unittest
 
 import faasm
-from faasm._tasks.session import copies
 from faasm._tasks.current import runner
+from faasm._tasks.session import copies
 
 PATIENCE = 60
 LARGE = 2 << 20
