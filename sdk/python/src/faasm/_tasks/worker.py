@@ -10,6 +10,7 @@ import logging
 import os
 import pickle
 import sys
+import traceback
 import types
 from collections.abc import AsyncIterator, Iterator
 from typing import TYPE_CHECKING, Any, cast
@@ -145,6 +146,10 @@ def _run_interruptibly(request: Request) -> values.Serialized:
         if cancellation.reject() is None:
             raise
         raise _Interrupted from None
+    except Exception as error:
+        if isinstance(error.__context__, KeyboardInterrupt) and cancellation.reject() is not None:
+            traceback.print_exc()  # Its clean-up has failed, and nothing reads the outcome of a cancelled task.
+        raise
     finally:
         if cancellation.reject() is Cancellation.RECURSIVE and current.existing is not None:
             interrupt(call.future for call in list(current.existing.method_calls))

@@ -22,7 +22,6 @@ from ...errors import (
     TimedOutError,
 )
 from .. import classes, sent_files, values
-from ..errors import RemoteTraceback
 from ..printing.output import LogPrinter
 from ..protocol import Reply, Request
 from ..refs import ObjectRef, SerializedResult
@@ -259,10 +258,8 @@ class Task:
             self._runner.release(self)
 
     def _report_unwinding(self, error: BaseException | None, seconds: float) -> None:
-        cause = None if error is None else error.__cause__
-        if isinstance(cause, RemoteTraceback) and cause.is_own:
-            self._runner.unread_errors.print(self.name, type(error).__name__, str(cause).strip())
-        elif isinstance(error, CallCancelledError) and cause is None and seconds >= GRACE_SECONDS:
+        # A task that has unwound sends the same type of error, with a traceback as its cause.
+        if isinstance(error, CallCancelledError) and error.__cause__ is None and seconds >= GRACE_SECONDS:
             text = f"{self.name} was aborted {GRACE_SECONDS:g} s after its cancellation"
             self._runner.warn_once(f"{text}, so its `finally` clauses may not have run")
 
