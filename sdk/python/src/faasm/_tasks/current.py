@@ -46,7 +46,7 @@ def _nested_runner(backend: Any) -> Runner:
     created = Runner(backend, target)
     created.parent, created.returns_warnings = context, returns_warnings
     created.unread_errors.are_ignored = bool(context and context.ignores_unread_errors)
-    created.may_abandon_calls = target.has_driver and not created.unread_errors.are_ignored
+    created.may_abandon_calls = bool(context and context.reads_abandoned_calls)
     target.on_prepare = FunctionWatch(created, has_driver=bool(deployment and deployment.project)).arm
     atexit.register(finish, created, backend)
     return created

@@ -85,6 +85,7 @@ class Context:
     namespace: str = ""
     # Version 5.
     ignores_unread_errors: bool = False
+    reads_abandoned_calls: bool = False  # The driver reads the log of `printing.abandoned_calls`.
     # The variables of the environment whose effect on the user's modules is in the overrides.
     overridden_variables: Collection[str] = ()
     resources: Mapping[str, DeclaredResource] | None = None

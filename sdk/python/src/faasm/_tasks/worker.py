@@ -266,8 +266,7 @@ def _serve(data: bytes) -> bytes:
         has_exited = isinstance(error, SystemExit)
         failure = _encoder(request.origin).failure(error.with_traceback(frames), is_own=not has_exited)
         reply = Reply(failure, has_exited=has_exited)
-        has_reader = request.deployment.project and not request.context.ignores_unread_errors
-        if request.is_nested and request.token and has_reader:
+        if request.is_nested and request.token and request.context.reads_abandoned_calls:
             backend, prefix, name = _session.backend(), request.deployment.key_prefix, "a nested task"
             abandoned_calls.record_failure(backend, prefix, request.attempt_token, name, error, failure.traceback)
     _report_side_effects(request, reply)

@@ -222,6 +222,7 @@ class Runner:
         context = self._environment.new_context()
         context.has_objects = self.backend.has_scheduling()
         context.ignores_unread_errors = are_ignored_by_environment()
+        context.reads_abandoned_calls = not context.ignores_unread_errors
         context.resources = resource_claims.declared_resources(self.backend, self.target.store().prefix)
         context.namespace = getattr(self.backend, "namespace", "")
         limits = self.target.limits()
