@@ -32,8 +32,13 @@ SHOP = """
             self.waiting = queue.Queue()
             self.waiting.put(Order(1))
             self.state = State.OPEN
+            self.handlers, self.append = {"rate": (self.rate,)}, self.orders["a"].append
             self.database = sqlite3.connect(":memory:")
+        def rate(self):
+            return FACTOR
         def report(self):
+            self.append(None)
+            assert self.orders["a"].pop() is None and self.handlers["rate"][0]() == FACTOR
             totals = [order.total() for order in (self.orders["a"][0], self.waiting.queue[0])]
             return totals, self.state is State.OPEN, self.database.execute("select FACTOR").fetchone()
         def add(self):
