@@ -75,6 +75,7 @@ class EditedClasses(unittest.TestCase):
                 class Account:
                     total = 0
                     def add(self):
+                        open("/tmp/cache", "w").close()
                         self.total += rates.rate() + faasm.function(rates.rate).remote().result()
                         return self.total
                 account = Account.options(name="a", lifetime="detached", get_if_exists=True).remote()
@@ -88,7 +89,8 @@ class EditedClasses(unittest.TestCase):
         rejected = "faasm.actor.upgrade(account, Account.options(memory='2GiB'))"
         self.assertRaisesRegex(AssertionError, "differs in memory", run, 10, rejected)
         done = run(10, add, "faasm.kill(account)")
-        self.assertEqual((done.stdout, done.stderr), ("22\n", ""))
+        self.assertEqual(done.stdout, "22\n")
+        self.assertRegex(done.stderr, '^faasm: warning: the actor Account .*"/tmp/cache".*\n$')
 
 
 class EarlierRelease(unittest.TestCase):

@@ -71,6 +71,8 @@ class SavedActor:
     obstacle: str
     # Identifies the version of the function that has saved it.
     snapshot_id: bytes
+    # The name of an entry that it had in /tmp.
+    temporary_file: str = ""
 
     def encode(self) -> bytes:
         """Returns the record, with the bytes of its stored objects."""

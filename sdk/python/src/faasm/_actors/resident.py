@@ -83,6 +83,8 @@ class Resident:
         self.is_exiting = self.has_crashed = self.has_other_handles = self.is_resuming = False
         # Whether the instance's wake hook is due.
         self.has_woken = False
+        # An entry of /tmp before the actor was pickled. The host knows of no loss in that case.
+        self.lost_temporary_file = ""
         # A loaded definition keeps its value, so a restart needs the request as it arrived.
         self.original = saving.freeze(spec) if spec.info.max_restarts else b""
         self.backend = cast(Any, _session.backend())

@@ -199,6 +199,7 @@ def faasm_save() -> bytes:
         instance=instance,
         obstacle=_obstacle,
         snapshot_id=_SNAPSHOT_ID,
+        temporary_file=waking.temporary_file() or resident.lost_temporary_file,
     ).encode()
 
 
@@ -224,6 +225,7 @@ def faasm_load(data: bytes) -> None:
     resident = Resident(saved.spec, saved.restarts)
     resident.alarms = saved.alarms
     resident.original = saved.original
+    resident.lost_temporary_file = saved.temporary_file
     resident.has_other_handles = saved.has_other_handles
     if saved.instance is not None:
         worker.enter(saved.spec.request.context)

@@ -7,9 +7,11 @@ therefore runs at the start of the next call. If it raises, that call fails, and
 from __future__ import annotations
 
 import inspect
+import os
 from typing import TYPE_CHECKING, Any
 
 from .._runtime import turns
+from .._tasks import worker
 from .protocol import RELEASE, RESTART, SETTLE, TERMINATE, UPGRADE, WAKE, Message
 
 if TYPE_CHECKING:
@@ -47,5 +49,17 @@ def _call_hook(resident: Resident, message: Message) -> Any:
 
 
 def _warn(resident: Resident, message: Message) -> None:
-    if resident.instance is not None and message.method not in (RELEASE, RESTART, TERMINATE):
-        turns.warn_about_losses(f"the actor {resident.info.class_name}", f"its method {WAKE}")
+    if resident.instance is None or message.method in (RELEASE, RESTART, TERMINATE):
+        return
+    losses = turns.take_losses()
+    if message.method != UPGRADE:  # The new class's hook may create the files again.
+        name, resident.lost_temporary_file = resident.lost_temporary_file, ""
+        if name and not temporary_file():
+            losses.append(f'its files in /tmp, such as "/tmp/{name}"')
+    turns.warn_about_losses(losses, f"the actor {resident.info.class_name}", f"its method {WAKE}")
+
+
+def temporary_file() -> str:
+    """Returns the name of an entry in the actor's own /tmp, if it has any."""
+    files = worker.driver_files
+    return min(os.listdir("/tmp") if files is None else files.scratch_entries(), default="")

@@ -65,7 +65,7 @@ def turn(number: int) -> int:
         return own_turn()
     if _has_woken:
         _has_woken = False
-        warn_about_losses("this actor", "faasm_wake()")
+        warn_about_losses(take_losses(), "this actor", "faasm_wake()")
     return _guarded(lambda: _started().run())
 
 
@@ -86,12 +86,16 @@ def wake() -> int:
     return _guarded(run)
 
 
-def warn_about_losses(actor: str, hook: str) -> None:
+def take_losses() -> list[str]:
     """Names what the actor held before it woke, and has neither closed nor created again."""
-    if hasattr(_faasm, "has_supervision") and _faasm.has_supervision() and (losses := _faasm.actor_losses()):
-        lost = "; ".join(losses.splitlines())
-        # Python's warnings would show only the first of several moves.
-        text = f"{actor} was restored from its memory, and has lost {lost}; restore that in {hook}"
+    has_supervision = hasattr(_faasm, "has_supervision") and _faasm.has_supervision()
+    return _faasm.actor_losses().splitlines() if has_supervision else []
+
+
+def warn_about_losses(losses: list[str], actor: str, hook: str) -> None:
+    """Prints them. Python's warnings would show only the first of several moves."""
+    if losses:
+        text = f"{actor} was restored, and has lost {'; '.join(losses)}; replace that in {hook}"
         print(f"faasm: warning: {text}", file=sys.stderr)
 
 
