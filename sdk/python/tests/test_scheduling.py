@@ -7,6 +7,7 @@ from unittest import mock
 import support  # noqa: F401 - Selects this checkout.
 
 from faasm._tasks.options import Options
+from faasm._tasks.protocol import DeclaredResource, ResourceClaim
 from faasm._tasks.session.spool import Spool
 from faasm._tasks.submission.admission import Admission, Limits
 from faasm._tasks.submission.channel import ChannelReader, ChannelWriter
@@ -73,6 +74,16 @@ class InFlight(unittest.TestCase):
         self.assertEqual(take_all(admission), ["producer", "d"])
         admission.release("a")
         self.assertEqual(take_all(admission), ["c"])
+
+    def test_tasks_that_wait_for_one_resource_do_not_hold_back_those_of_another(self):
+        db, licence = (ResourceClaim(name, 1000, DeclaredResource("key", 2500)) for name in ("db", "licence"))
+        admission = Admission()
+        for number in range(3):
+            admission.add(f"both {number}", None, claims=(db, licence))
+        admission.add("db", None, claims=(db,))
+        self.assertEqual(take_all(admission), ["both 0", "both 1", "db"])
+        admission.release("both 1")
+        self.assertEqual(take_all(admission), ["both 2"])
 
     def test_the_limits_grow_only_while_early_tasks_stall(self):
         admission = Admission()

@@ -1,9 +1,12 @@
 """What a driver shows when something goes wrong. `drivers/supervision.py` has what can be compared with Ray."""
 
+import contextlib
 import os
 import signal
+import socket
 import subprocess
 import sys
+import threading
 import time
 import unittest
 
@@ -173,6 +176,50 @@ class Environment(unittest.TestCase):
         self.assertEqual(counts, {"SHOP_RATE": 0, "SHOP_LEVEL": 1, "OPTIONS_A": 1, "BROWSER": 1, "COLUMNS": 0})
 
 
+class Relay:
+    """Forwards connections to a node, as an ssh tunnel does."""
+
+    def __init__(self, test, url):
+        self._node = ("127.0.0.1", int(url.rpartition(":")[2]))
+        self._listener = socket.create_server(("127.0.0.1", 0))
+        self._sockets = []
+        self._is_down = False
+        self.url = f"http://127.0.0.1:{self._listener.getsockname()[1]}"
+        test.addCleanup(self._close)
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def _accept(self):
+        with contextlib.suppress(OSError):
+            while client := self._listener.accept()[0]:
+                if self._is_down:
+                    client.close()
+                    continue
+                pair = client, socket.create_connection(self._node)
+                self._sockets += pair
+                for source, target in pair, pair[::-1]:
+                    threading.Thread(target=self._copy, args=(source, target), daemon=True).start()
+
+    def _copy(self, source, target):
+        with contextlib.suppress(OSError):
+            while data := source.recv(65536):
+                target.sendall(data)
+        with contextlib.suppress(OSError):
+            target.shutdown(socket.SHUT_WR)
+
+    def disconnect_for(self, seconds):
+        self._is_down = True
+        for connection in self._sockets:
+            with contextlib.suppress(OSError):
+                connection.shutdown(socket.SHUT_RDWR)
+        time.sleep(seconds)
+        self._is_down = False
+
+    def _close(self):
+        self._listener.shutdown(socket.SHUT_RDWR)
+        for connection in self._listener, *self._sockets:
+            connection.close()
+
+
 def actor_names():
     return sorted(actor["name"] for actor in faasm.util.list_named_actors(all_namespaces=True))
 
@@ -200,6 +247,22 @@ class Signals(unittest.TestCase):
         time.sleep(2)
         drivers["paused"].send_signal(signal.SIGCONT)
         self.assertEqual(drivers["paused"].communicate("\n", COMMAND_TIMEOUT)[0], "[0, 1, 2]\n")
+
+    def test_a_driver_keeps_its_actors_while_its_tunnel_is_down(self):
+        relay = Relay(self, cluster.url)
+        source = f"""{SINK}
+            from faasm._http.cluster import Cluster
+            Cluster._refresh = lambda *_: None  # It would find the node's own address.
+            faasm.init("{relay.url}", token="{cluster.token}")
+            sink = Sink.remote()
+            print(sink.add.remote("1").result())
+            input()
+            print(sink.add.remote("2").result())
+        """
+        driver = start(self, source)
+        self.assertEqual(driver.stdout.readline(), "[0, 1]\n")
+        relay.disconnect_for(8)
+        self.assertEqual(driver.communicate("\n", COMMAND_TIMEOUT)[0], "[0, 1, 2]\n")
 
     def test_ctrl_c_lets_a_task_unwind_before_the_driver_exits(self):
         driver = start(

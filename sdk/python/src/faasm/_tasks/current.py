@@ -90,5 +90,6 @@ def put(value: T) -> ObjectRef[T]:
     Later changes to the value have no effect. It is deleted when nothing refers to the future.
     """
     encoder = runner().encoder()
+    encoder.is_for_task = True
     serialized = encoder.encode_stored(value)
     return ValueRef(serialized, encoder.dependencies, encoder.names)

@@ -271,10 +271,14 @@ def get(futures: Any, timeout: float | None = None) -> Any:
         for future in items:
             future._expect_result()
         for future in items:
-            if deadline is not None and not future._backend.wait(future.done, max(0, deadline - time.monotonic())):
+            if deadline is None:
+                results.append(future.result())
+            elif future._backend.wait(future.done, max(0, deadline - time.monotonic())):
+                # A cancelled task may still be unwinding.
+                results.append(future.result(max(0, deadline - time.monotonic())))
+            else:
                 unfinished = sum(not item.done() for item in items)
                 raise GetTimeoutError(f"{unfinished} of {len(items)} results were not ready after {timeout} s")
-            results.append(future.result())
         return results
     except KeyboardInterrupt:
         interrupt(items)

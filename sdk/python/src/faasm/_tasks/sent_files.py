@@ -8,6 +8,7 @@ from __future__ import annotations
 import io
 import mmap
 import os
+import warnings
 import weakref
 from collections.abc import Callable, Iterable
 from typing import IO, TYPE_CHECKING, Any
@@ -69,7 +70,12 @@ class _Writer(io.BytesIO):
 
 def reduce(file: Any, encoder: Encoder) -> Any:
     """Returns the pickle reduction of an `OpenFile`."""
-    if encoder.written_paths is None or type(file.fs).__name__ != "LocalFileSystem":
+    if type(file.fs).__name__ != "LocalFileSystem" or _session.INSIDE or encoder.definitions.has_driver_files:
+        return NotImplemented
+    if encoder.written_paths is None:
+        if "r" not in file.mode:
+            text = f"a task writes {file.path!r} in the cluster; to write the driver's file, pass it as an argument"
+            warnings.warn(text, RuntimeWarning, stacklevel=1)
         return NotImplemented
     path, mode = os.path.abspath(file.path), file.mode.replace("t", "").replace("b", "") + "b"
     if mode in ("wb", "ab", "xb"):

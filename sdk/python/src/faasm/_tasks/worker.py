@@ -151,9 +151,12 @@ def _run_interruptibly(request: Request) -> values.Serialized:
             traceback.print_exc()  # Its clean-up has failed, and nothing reads the outcome of a cancelled task.
         raise
     finally:
-        if cancellation.reject() is Cancellation.RECURSIVE and current.existing is not None:
-            interrupt(call.future for call in list(current.existing.method_calls))
-            current.existing.stop_tasks("the task that submitted this one was cancelled")
+        received, nested = cancellation.reject(), current.existing
+        if received is Cancellation.RECURSIVE and nested is not None:
+            interrupt(call.future for call in list(nested.method_calls))
+            nested.stop_tasks("the task that submitted this one was cancelled")
+        elif received is Cancellation.TASK_ONLY and nested is not None:
+            nested.hand_over()
 
 
 def _run(request: Request) -> values.Serialized:

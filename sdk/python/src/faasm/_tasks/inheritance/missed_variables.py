@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from ..protocol import Context
 
 # These describe the driver's terminal, network, processor or tools. Many libraries probe for them.
-_IRRELEVANT = (
+_IRRELEVANT = re.compile(
     r"(?i)(NO_|FORCE_|CLI|PY_|LS_)?COLOR.*|TERM_.*|COLUMNS|LINES|LANGUAGE|(WAYLAND_)?DISPLAY|EDITOR|VISUAL|PAGER|CI|_|"
     r".*_PROXY|.*_(NUM|MAX|MAXIMUM)_THREADS|(SSH|CONDA|PYENV|VIRTUAL_ENV|JPY|VSCODE|PYCHARM|PYTEST|PIP|UV|RAY)(_.*)?|"
     r"MPLBACKEND|SOURCE_DATE_EPOCH|TZ"
@@ -87,7 +87,7 @@ def take_warnings(context: Context) -> list[str]:
     for pattern, module in _by_loops.items():
         if pattern.removesuffix("*") in context.withheld_names.upper():
             missed.update((name, module) for name in withheld if _matches(pattern, name.upper()))
-    names = sorted(name for name in missed.keys() - _reported if name and not re.fullmatch(_IRRELEVANT, name))
+    names = sorted(name for name in missed.keys() - _reported if name and not _IRRELEVANT.fullmatch(name))
     _reported.update(names)
     return [_warning(name, missed[name], is_sent=name in context.environment) for name in names]
 

@@ -300,7 +300,7 @@ class Encoder:
     is_exported = False
     # Whether the receiver is a task or its caller. An actor may have an earlier release of this package.
     is_for_task = False
-    # Not None if the receiver cannot see the driver's files: those that it may write, with their modes.
+    # For the arguments of a task: the driver's files that it may write, with their modes.
     written_paths: dict[str, str] | None = None
 
     def __init__(self, definitions: Definitions) -> None:

@@ -2,7 +2,7 @@
 
 Tasks that reserve different numbers of cores have separate queues, as Ray's scheduling classes do, so that those which
 wait for cores in the cluster do not hold back the others. The same goes for named resources, of which the tasks in flight
-never ask for more than there is.
+of one queue never ask for more than there is. The cluster decides between the queues.
 
 A task that starts *early*, before the futures inside its arguments have completed, occupies a connection and memory
 that their tasks may need. Early tasks therefore have their own, smaller limits. One that exceeds them still starts when
@@ -13,6 +13,7 @@ make no progress, in case they depend on one that has yet to start.
 from __future__ import annotations
 
 import collections
+import math
 from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
 
 if TYPE_CHECKING:
@@ -54,9 +55,9 @@ class Admission(Generic[T]):
     def __init__(self) -> None:
         # No queue is empty.
         self._queues: dict[_Demand, collections.deque[T]] = {}
-        # The tasks in flight, by their cores in thousandths, and their amounts of named resources.
+        # The tasks in flight, by their cores in thousandths, and by their named resources.
         self._counts: collections.Counter[int | None] = collections.Counter()
-        self._claimed: collections.Counter[str] = collections.Counter()
+        self._claim_counts: collections.Counter[tuple[ResourceClaim, ...]] = collections.Counter()
         self._running: dict[T, _Demand] = {}
         # With their bytes.
         self._early_queue: collections.OrderedDict[T, int] = collections.OrderedDict()
@@ -65,6 +66,8 @@ class Admission(Generic[T]):
         self._early_bytes = 0
         self._early_scale = 1.0
         self._has_progressed = False
+        # The process has to end soon, so its tasks wait for their resources in the cluster instead.
+        self.is_handing_over = False
 
     def add(
         self, task: T, cpus_millis: int | None, is_retry: bool = False, claims: tuple[ResourceClaim, ...] = ()
@@ -87,7 +90,7 @@ class Admission(Generic[T]):
         """Returns a task that may start, and counts it as in flight."""
         for demand, queue in self._queues.items():
             cpus_millis, claims = demand
-            if claims and any(self._claimed[it.name] + it.amount > it.resource.capacity for it in claims):
+            if claims and self._claim_counts[claims] >= self._most_with(claims):
                 continue
             # With small fractions, twice the tasks that fit on a core.
             per_core = max(_IN_FLIGHT_PER_CORE, 2000 // (cpus_millis or 1000))
@@ -97,8 +100,8 @@ class Admission(Generic[T]):
                     del self._queues[demand]
                 self._counts[cpus_millis] += 1
                 self._running[task] = demand
-                for claim in claims:
-                    self._claimed[claim.name] += claim.amount
+                if claims:
+                    self._claim_counts[claims] += 1
                 return task
         early_tasks = max(limits.early_tasks, min(limits.early_tasks * self._early_scale, limits.max_early_tasks))
         if self._early_queue and len(self._early_running) < early_tasks:
@@ -109,13 +112,16 @@ class Admission(Generic[T]):
                 return task
         return None
 
+    def _most_with(self, claims: tuple[ResourceClaim, ...]) -> float:
+        return math.inf if self.is_handing_over else min(claim.resource.capacity // claim.amount for claim in claims)
+
     def release(self, task: T) -> None:
         """Ends a task's attempt. A task that is cancelled in an ordinary queue stays there until it is taken."""
         if task in self._running:
             cpus_millis, claims = self._running.pop(task)
             self._counts[cpus_millis] -= 1
-            for claim in claims:
-                self._claimed[claim.name] -= claim.amount
+            if claims:
+                self._claim_counts[claims] -= 1
         else:
             self._early_queue.pop(task, None)
             self._deferred.pop(task, None)

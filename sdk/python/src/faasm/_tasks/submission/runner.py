@@ -122,7 +122,7 @@ class Runner:
         encoder = self.encoder()
         if not variant.actor:
             encoder.is_for_task = True
-            encoder.written_paths = None if INSIDE or self.file_server is not None else {}
+            encoder.written_paths = {}
         return encoder
 
     def new_token(self) -> str:
@@ -377,7 +377,13 @@ class Runner:
         for task in reversed(self.running()):
             task.stop(CallCancelledError(reason))
         with contextlib.suppress(KeyboardInterrupt):
-            self.backend.wait(lambda: not self._admission.has_running(), UNWINDING_SECONDS)
+            if not self.backend.wait(lambda: not self._admission.has_running(), UNWINDING_SECONDS):
+                self.warn_once("some tasks are aborted before their `finally` clauses have run")
+
+    def hand_over(self) -> None:
+        """Starts the tasks that wait for named resources, because this function may soon be aborted."""
+        self._admission.is_handing_over = True
+        self.start_queued()
 
     def outstanding(self) -> list[Task | MethodCall]:
         """Returns the tasks in flight, and the incomplete calls to actors."""

@@ -260,8 +260,8 @@ class Task:
     def _report_unwinding(self, error: BaseException | None, seconds: float) -> None:
         # A task that has unwound sends the same type of error, with a traceback as its cause.
         if isinstance(error, CallCancelledError) and error.__cause__ is None and seconds >= GRACE_SECONDS:
-            text = f"{self.name} was aborted {GRACE_SECONDS:g} s after its cancellation"
-            self._runner.warn_once(f"{text}, so its `finally` clauses may not have run")
+            text = f"{self.name} was aborted {GRACE_SECONDS:g} s after its cancellation, with any tasks of its own"
+            self._runner.warn_once(f"{text}; their `finally` clauses may not have run")
 
     def _count_retry(self) -> bool:
         self._attempts += 1
