@@ -1,5 +1,7 @@
 """Dask and joblib on a cluster, compared with their own schedulers."""
 
+import dataclasses
+import enum
 import gc
 import multiprocessing
 import os
@@ -25,6 +27,23 @@ def scale(value: int, table: list[int], factor: int = 1) -> int:
     return table[value] * factor
 
 
+class Colour(enum.Enum):
+    RED = 1
+
+
+@dataclasses.dataclass(frozen=True)
+class Key:
+    number: int
+    colour: Colour = Colour.RED
+
+    def reduced(self) -> "Key":
+        return Key(self.number % 2)
+
+
+def set_variable(value: str) -> None:
+    os.environ["INITIALIZED"] = value
+
+
 class Dask(unittest.TestCase):
     def test_graphs_run_in_the_cluster_and_give_the_local_results(self) -> None:
         squares = dask.delayed(sum)([dask.delayed(lambda x: x * x)(x) for x in range(10)])
@@ -45,6 +64,12 @@ class Dask(unittest.TestCase):
             self.assertLess(time.monotonic(), deadline, "the shuffled data should be deleted")
             gc.collect()
             time.sleep(0.05)
+
+    def test_instances_of_the_classes_of_the_script_are_elements_and_keys(self) -> None:
+        keys = dask.bag.from_sequence(map(Key, range(8)), npartitions=8)
+        groups = keys.groupby(Key.reduced, shuffle="tasks").starmap(lambda key, items: (key.number, len(items)))
+        with faasm.Executor() as executor:
+            self.assertEqual(sorted(groups.compute(scheduler=executor)), [(0, 4), (1, 4)])
 
     def test_a_retried_task_adds_its_part_of_a_shuffle_once(self) -> None:
         def fail_once(number: int) -> int:
@@ -83,6 +108,11 @@ class Joblib(unittest.TestCase):
             self.assertEqual(sorted(Parallel(return_as="generator_unordered", batch_size=7)(jobs)), expected)
             self.assertEqual(Parallel()([delayed(faasm.in_function)()]), [True])
             self.assertEqual(Parallel()([delayed(faasm.get)(faasm.put(7))]), [7])
+
+    def test_the_initializer_runs_before_the_jobs(self) -> None:
+        for backend in "loky", "faasm":
+            parallel = Parallel(2, backend=backend, initializer=set_variable, initargs=("yes",))
+            self.assertEqual(parallel(delayed(os.getenv)("INITIALIZED") for _ in range(2)), ["yes", "yes"])
 
     def test_a_failure_cancels_the_other_jobs_and_leaves_the_backend_usable(self) -> None:
         with Parallel(2, backend="faasm") as parallel:

@@ -47,6 +47,7 @@ def install() -> None:
     _patches["flask.testing"] = frameworks.patch_flask_testing
     _patches["django.test.client"] = frameworks.patch_django_testing
     _patches["joblib.parallel"] = joblib_backends.patch
+    _patches["cloudpickle.cloudpickle"] = _identify_classes_by_token
     _patches["partd.file"] = _share_temporary_stores
     _patches["numpy._core._ufunc_config"] = _warn_about_error_modes
     # WASI has no other ids, and libraries only use them to tell threads apart.
@@ -98,6 +99,20 @@ def _run_anyio_inline(to_thread: Any) -> None:
 
     __import__("anyio.lowlevel")
     to_thread.run_sync = run_sync
+
+
+def _identify_classes_by_token(module: Any) -> None:
+    """Gives a class of the driver the same pickle in all tasks. Dask hashes that to assign keys to partitions."""
+    original = getattr(module, "_get_or_create_tracker_id", None)
+
+    def tracker_id(cls: type) -> object:
+        classes = sys.modules.get("faasm._tasks.classes")
+        if classes is not None and (token := classes.existing_token(cls)):
+            module._lookup_class_or_track(token, cls)
+        return original(cls)  # type: ignore[misc]
+
+    if original is not None:
+        module._get_or_create_tracker_id = tracker_id
 
 
 def _share_temporary_stores(module: Any) -> None:

@@ -69,6 +69,11 @@ def known_class(token: str) -> type:
     return _classes[token]
 
 
+def existing_token(cls: type) -> str | None:
+    """Returns the token of a class that has been sent or received by value."""
+    return _tokens.get(cls)
+
+
 def copies() -> set[type]:
     """Returns the classes that this process has received by value."""
     return {cls for cls, token in list(_tokens.items()) if not (origin and token.startswith(origin))}
@@ -115,7 +120,8 @@ def _dataclass_recipe(cls: Any) -> tuple[dict[str, bool], list[Any], bool]:
         kind = field._field_type.name
         if kind != "_FIELD_CLASSVAR":
             options = {name: getattr(field, name) for name in _FIELD_OPTIONS}
-            options = {name: value for name, value in options.items() if value is not dataclasses.MISSING}
+            # A round trip through cloudpickle copies the sentinel.
+            options = {name: value for name, value in options.items() if type(value) is not type(dataclasses.MISSING)}
             fields.append((field.name, field.type, kind == "_FIELD_INITVAR", options))
     parameters = {name: getattr(cls.__dataclass_params__, name) for name in _DATACLASS_OPTIONS}
     return parameters, fields, hasattr(cls, "__post_init__")

@@ -10,6 +10,7 @@ from __future__ import annotations
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
 
+from joblib._parallel_backends import FallbackToBackend, SequentialBackend  # type: ignore[import-not-found]
 from joblib.parallel import (  # type: ignore[import-not-found]
     AutoBatchingMixin,
     ParallelBackendBase,
@@ -50,11 +51,14 @@ class FaasmBackend(AutoBatchingMixin, ParallelBackendBase):
         # With a single worker, joblib would run the jobs in this process.
         return n_jobs if n_jobs > 0 else max(2, runner().target.limits().cores + 1 + n_jobs)
 
-    def configure(self, n_jobs: int | None = 1, parallel: Any = None, **_for_processes: Any) -> int:
+    def configure(self, n_jobs: int | None = 1, parallel: Any = None, **for_processes: Any) -> int:
         """Prepares for the jobs of one `Parallel`, and returns how many tasks run at once."""
         self.parallel = parallel
         workers = self.effective_n_jobs(n_jobs)
-        self._executor = Executor(workers, **self._options)
+        if workers == 1:
+            raise FallbackToBackend(SequentialBackend(nesting_level=self.nesting_level))
+        initializer: dict[str, Any] = {name: for_processes[name] for name in ("initializer", "initargs") if name in for_processes}
+        self._executor = Executor(workers, **{**self._options, **initializer})
         return workers
 
     def submit(self, func: Any, callback: Any) -> Future[Any]:

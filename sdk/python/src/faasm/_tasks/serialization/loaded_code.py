@@ -21,6 +21,9 @@ from ... import _imports
 
 # The file names under which IPython compiles the bodies of %time and %timeit.
 MAGIC_FILENAMES = ("<timed exec>", "<timed eval>", "<magic-timeit>")
+# The file name in the copies that cloudpickle makes. Loading a pickle of a class gives the original such methods, and
+# Dask does that to compute its tokens.
+CLOUDPICKLE_FILENAME = "<dynamic-code>"
 # The position of `starttime` in /proc/self/stat, after the command's name.
 _START_TIME_FIELD = 19
 
@@ -88,12 +91,25 @@ def may_be_edited(path: str) -> bool:
 
 def text_of_edited_file(code: CodeType) -> str:
     """Returns the version of its file that has exactly this code, or an empty string."""
-    path = code.co_filename
+    return _version_with(code.co_filename, code)
+
+
+def _version_with(path: str, code: CodeType) -> str:
     versions: list[str | bytes] = [_imports.sources.get(path, b""), "".join(linecache.getlines(path))]
     with contextlib.suppress(OSError), open(path, "rb") as file:
         versions.append(file.read())
     text = next((version for version in versions if _defines(version, code)), "")
     return text if isinstance(text, str) else importlib.util.decode_source(text)
+
+
+def origin_of_copy(code: CodeType) -> tuple[str, str]:
+    """Returns the name and the text of the script, cell or module that has exactly this code, or an empty text."""
+    script = getattr(sys.modules["__main__"], "__file__", "")
+    cells = [name for name, entry in reversed([*linecache.cache.items()]) if len(entry) == 4 and entry[1] is None]
+    for path in [script, *cells, *_imports.sources]:
+        if text := _version_with(path, code):
+            return path, text
+    return code.co_filename, ""
 
 
 def edited_function(record: _imports.ModuleRecord) -> str | None:

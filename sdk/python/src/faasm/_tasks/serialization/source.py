@@ -138,6 +138,8 @@ def _loaded_lines(code: CodeType) -> tuple[str, list[str]]:
         text = loaded_code.text_of_magic(code)
         # All cells have the same name, but tracebacks look up lines by name.
         filename = f"{filename[:-1]} {hashlib.sha256(text.encode()).hexdigest()[:8]}>"
+    elif filename == loaded_code.CLOUDPICKLE_FILENAME and not INSIDE:
+        filename, text = loaded_code.origin_of_copy(code)
     elif not INSIDE and loaded_code.may_be_edited(filename):
         text = loaded_code.text_of_edited_file(code)
     else:
