@@ -507,9 +507,10 @@ class Modules(unittest.TestCase):
                 except faasm.errors.NotSupportedError as error:
                     print("output.bin" in str(error))
             faasm.function(lambda: fill(output)).remote().result()
+            faasm.function(fill).remote(faasm.put(np.memmap("other.bin", dtype=int, shape=2, mode="w+"))).result()
         """)
         self.assertEqual(done.stdout, "[4, 2]\nTrue\nTrue\n")
-        self.assertEqual(done.stderr.count("a task wrote to its copy of the memmap"), 1, done.stderr)
+        self.assertEqual(done.stderr.count("a task wrote to its copy of the memmap"), 2, done.stderr)
 
     @needs_numpy
     @unittest.skipUnless(importlib.util.find_spec("numpy"), "numpy is not installed")

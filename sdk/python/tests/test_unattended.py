@@ -115,6 +115,13 @@ class Output(unittest.TestCase):
         """)
         self.assertEqual(done.stdout.splitlines(), [f"depth {depth}" for depth in range(4)])
 
+    def test_a_task_that_waits_for_the_resource_of_its_parent_gives_a_warning(self):
+        source = f"""{PRELUDE}
+            printing = call.options(resources={{"printer": 1}})
+            printing.remote(lambda: printing.remote(abs, 1).result()).result()
+        """
+        self.assertIn("still waiting for the resource printer", start(self, source).stderr.readline())
+
     def test_hints_and_warnings(self):
         done = cluster.python(f"""{PRELUDE}
             print(repr(call.remote(bytearray, 1 << 30).exception()))
@@ -159,7 +166,7 @@ class Environment(unittest.TestCase):
             RATE = os.getenv("SHOP_RATE", "1")
             logging.getLogger("shop").setLevel(os.getenv("SHOP_LEVEL", "INFO"))
             def scan():
-                return [name for name in os.environ if name.startswith("OPTIONS_")]
+                return [name for name in os.environ if name.startswith("OPTIONS_") or {**os.environ}.get("SHOP_MODE")]
             """,
         )
         source = f"""{PRELUDE}
@@ -170,10 +177,11 @@ class Environment(unittest.TestCase):
             call.remote(shutil.get_terminal_size).result()
         """
         inherited = {"SHOP_RATE": "2", "SHOP_LEVEL": "DEBUG", "OPTIONS_A": "1", "BROWSER": "x", "COLUMNS": "9"}
+        inherited["SHOP_MODE"] = "test"
         done = cluster.python(source, env={**os.environ, **inherited})
         self.assertEqual(done.stdout, "('2', [])\n")
         counts = {name: done.stderr.count(f"variable {name} unset") for name in inherited}
-        self.assertEqual(counts, {"SHOP_RATE": 0, "SHOP_LEVEL": 1, "OPTIONS_A": 1, "BROWSER": 1, "COLUMNS": 0})
+        self.assertEqual(counts, {**dict.fromkeys(inherited, 1), "SHOP_RATE": 0, "COLUMNS": 0})
 
 
 class Relay:

@@ -48,7 +48,8 @@ def _copy_as(cls: Any, error: BaseException) -> Any:
     """Copies an exception without calling its constructor, whose parameters often differ from its `args`."""
     base: Any = next(base for base in type(error).__mro__ if base.__module__ == "builtins")
     _, arguments, *state = base.__reduce__(error)
-    copy = base.__new__(cls, *arguments)
+    # `MemoryError` allocates only its own instances.
+    copy = (Exception if base is MemoryError else base).__new__(cls, *arguments)
     base.__init__(copy, *arguments)
     slots = [name for owner in type(error).__mro__ for name, it in vars(owner).items() if _is_slot(owner, it)]
     attributes = {

@@ -149,7 +149,8 @@ def reject(order):
 class TaskErrors(unittest.TestCase):
     def test_an_exception_of_a_task_or_a_method_has_both_classes(self):
         nested = call.remote(lambda: ray.get(call.remote(reject, 7)))
-        cases = [(call.remote(int, "x"), ValueError), (Journal.remote().fail.remote(), KeyError), (nested, Rejected)]
+        cases = [(call.remote(int, "x"), ValueError), (Journal.remote().fail.remote(), KeyError)]
+        cases += [(call.remote(exec, "raise MemoryError"), MemoryError), (nested, Rejected)]
         for future, kind in cases:
             with self.assertRaises(RayTaskError) as caught:
                 get(future)

@@ -189,6 +189,7 @@ class ActorMethod:
         if self._options is _DEFAULT_OPTIONS and not kwargs and SCALARS.issuperset(map(type, args)):
             return MethodCall(mailbox, Message(self._name, args, kwargs, classes.origin, mailbox.session))
         encoder = mailbox.runner.encoder()
+        encoder.is_for_actor = True
         positional, named = encoder.encode_arguments(args, kwargs)
         exceptions = encoder.encode(task.retry_exceptions) if "retry_exceptions" in task.given else None
         delegate = None if self._options is _DEFAULT_OPTIONS else encoder.encode(self._delegate())

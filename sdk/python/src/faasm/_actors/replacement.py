@@ -73,6 +73,8 @@ class _Converter:
             self._pending.append(item)
 
     def _convert_in_place(self, item: Any) -> None:
+        if type(item) is collections.defaultdict:
+            item.default_factory = self._convert(item.default_factory)
         if isinstance(item, dict):
             old = [part for pair in item.items() for part in pair]
             if new := self._convert_all(old):

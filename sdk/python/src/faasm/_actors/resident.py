@@ -123,7 +123,7 @@ class Resident:
         if self.instance is None and self.death is None:
             request, self.has_woken = self.spec.request, False
             try:
-                resources.acquire_for_actor(self.backend, request.claims, self.info.function, self.info.key)
+                resources.acquire_for_actor(self.backend, request, self.info.function, self.info.key)
                 cls = self.load_class()
                 kwargs = {name: values.load(value) for name, value in request.kwargs.items()}
                 self._instantiate(cls, list(map(values.load, request.args)), kwargs)

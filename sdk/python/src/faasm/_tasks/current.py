@@ -65,7 +65,7 @@ def _driver_runner(backend: Any) -> Runner:
     deployer.running, deployer.recent = created.running, created.definitions.recent
     created.module_variables = deployer.module_variables
     created.file_server, created.definitions.has_driver_files = file_server, file_server is not None
-    abandoned_calls = AbandonedCalls(backend, deployer.store().prefix, created.unread_errors)
+    abandoned_calls = AbandonedCalls(backend, deployer.store().prefix, created.unread_errors, created.warn_once)
     DriverWatch(created, abandoned_calls).start()
     Copies(created, can_restart=not _driver.is_temporary).start()
     # These run in reverse order.

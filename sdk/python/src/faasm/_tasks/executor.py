@@ -8,6 +8,7 @@ import functools
 import itertools
 import sys
 import threading
+import warnings
 from collections.abc import Callable, Iterable, Iterator, Sized
 from typing import Any, TypeVar
 
@@ -15,6 +16,7 @@ from .current import runner
 from .options import Options
 from .refs import ObjectRef, interrupt
 from .remote_function import RemoteFunction
+from .serialization.source import SHARES_BYTECODE
 from .submission.runner import Batch, label_of
 
 T = TypeVar("T")
@@ -74,6 +76,9 @@ class Executor(concurrent.futures.Executor):
     @property
     def _max_workers(self) -> int:
         """Dask keeps this many tasks in flight. Its default would be the number of the driver's cores."""
+        if sys._getframe(1).f_globals.get("__name__") == "dask.multiprocessing" and not SHARES_BYTECODE:
+            text = "Dask sends bytecode to a pool=, which crashes under the cluster's version of Python"
+            warnings.warn(f"{text}; pass the executor as scheduler= instead", RuntimeWarning, stacklevel=1)
         dask = sys.modules.get("dask.config")
         configured = dask.get("num_workers", None) if dask else None
         return self._limit or configured or _TASKS_PER_CORE * runner().target.limits().cores

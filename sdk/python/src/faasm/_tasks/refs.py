@@ -7,6 +7,7 @@ import concurrent.futures
 import contextlib
 import sys
 import time
+import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
@@ -405,6 +406,8 @@ def cancel(future: Future[Any], *, force: bool = False, recursive: bool = True) 
     _checked("cancel", [future])
     if isinstance(future, ObjectRef):
         if force:
+            if not recursive:
+                warnings.warn("force=True also aborts the task's own tasks, despite recursive=False", RuntimeWarning, 2)
             future._cancellation = Cancellation.FORCED
             if (task := future._unwinding_task()) is not None:
                 task.abort()

@@ -140,7 +140,7 @@ def _run_interruptibly(request: Request) -> values.Serialized:
         cancellation.accept()
         if not request.claims:
             return _run(request)
-        with resources.held_by_task(_session.backend(), request.claims):
+        with resources.held_by_task(_session.backend(), request):
             return _run(request)
     except KeyboardInterrupt:
         if cancellation.reject() is None:

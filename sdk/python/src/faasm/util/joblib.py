@@ -57,7 +57,9 @@ class FaasmBackend(AutoBatchingMixin, ParallelBackendBase):
         workers = self.effective_n_jobs(n_jobs)
         if workers == 1:
             raise FallbackToBackend(SequentialBackend(nesting_level=self.nesting_level))
-        initializer: dict[str, Any] = {name: for_processes[name] for name in ("initializer", "initargs") if name in for_processes}
+        initializer: dict[str, Any] = {
+            name: for_processes[name] for name in ("initializer", "initargs") if name in for_processes
+        }
         self._executor = Executor(workers, **{**self._options, **initializer})
         return workers
 

@@ -48,11 +48,14 @@ def record_read(name: str, reader: types.FrameType) -> None:
 
 
 def record_loop(reader: types.FrameType) -> None:
-    """Notes that code has read all variables. By convention, a package uses those that begin with its name."""
+    """Notes that code has read all variables. It probably uses those that it names, or that begin with its package."""
     global _has_new_reads
     _has_new_reads = True
     module = _module_of(reader)
-    patterns = _pydantic_fields(reader) if module == "pydantic_settings" else [f"{module}_*"]
+    named = [text for text in reader.f_code.co_consts if type(text) is str and text.isidentifier() and text.isupper()]
+    patterns = [f"{module}_*", *(f"{text}*" if text.endswith("_") else text for text in named)]
+    if module == "pydantic_settings":
+        patterns += _pydantic_fields(reader)
     if len(_by_loops) < _MAX_RECORDED:
         _by_loops.update((pattern.upper(), module) for pattern in patterns)
 

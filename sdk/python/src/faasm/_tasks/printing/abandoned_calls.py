@@ -2,13 +2,14 @@
 
 Neither side knows what happens to the other, so both append to a log in the state. A call with a token records its
 exception, and a task records the tokens of the calls that it leaves behind. The driver prints those that are in both.
+The log also carries the warnings of calls that are stuck.
 """
 
 from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from ..._retry import retrying
@@ -39,13 +40,18 @@ def record_abandoned(backend: Backend, prefix: str, tokens: Sequence[str]) -> No
         _append(backend, prefix, {"abandoned": tokens[start : start + _TOKENS_PER_RECORD]})
 
 
+def record_warning(backend: Backend, prefix: str, text: str) -> None:
+    """Has the driver show a warning once, although the current call may never complete."""
+    _append(backend, prefix, {"warning": text})
+
+
 def _append(backend: Backend, prefix: str, record: dict[str, Any]) -> None:
     line = json.dumps(record).encode() + b"\n"
     try:
         if _size(backend, prefix + _KEY) < MAX_BYTES:
             retrying(lambda: backend.state_append(prefix + _KEY, line))
     except FaasmError as error:
-        print(f"faasm: warning: an exception that nothing reads may not be shown: {error}", file=sys.stderr)
+        print(f"faasm: warning: the driver may miss an exception or a warning: {error}", file=sys.stderr)
 
 
 def _size(backend: Backend, key: str) -> int:
@@ -58,8 +64,9 @@ def _size(backend: Backend, key: str) -> int:
 class AbandonedCalls:
     """A driver's end."""
 
-    def __init__(self, backend: Any, prefix: str, errors: UnreadErrors) -> None:
+    def __init__(self, backend: Any, prefix: str, errors: UnreadErrors, warn: Callable[[str], None]) -> None:
         self._errors = errors
+        self._warn = warn
         self._reader = AppendedValueReader(backend, prefix + _KEY, self._consume, delete_at=1)
         # By token, oldest first.
         self._failures: dict[str, dict[str, str]] = {}
@@ -72,6 +79,9 @@ class AbandonedCalls:
     def _consume(self, data: bytes) -> None:
         # An append is atomic, so the data has only whole records.
         for record in map(json.loads, data.splitlines()):
+            if "warning" in record:
+                self._warn(record["warning"])
+                continue
             tokens = record.get("abandoned") or [record["failed"]]
             if "failed" in record:
                 self._failures[record["failed"]] = record

@@ -139,6 +139,8 @@ class _Pickler(pickle.Pickler):
             if is_importable(kind):
                 dependencies.add(kind.__module__)
             return reduction
+        if self.encoder.is_for_actor and kind.__name__ == "memmap":
+            local_data.warn_about_copy(value)
         if hasattr(kind, "_faasm_variant"):
             dependencies.update(filter(None, [value._faasm_variant]))
             if self.encoder.pending is not None and hasattr(kind, "_faasm_reduce"):
@@ -300,6 +302,7 @@ class Encoder:
     is_exported = False
     # Whether the receiver is a task or its caller. An actor may have an earlier release of this package.
     is_for_task = False
+    is_for_actor = False
     # For the arguments of a task: the driver's files that it may write, with their modes.
     written_paths: dict[str, str] | None = None
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import warnings
 from typing import TYPE_CHECKING, Any
 
 from .. import mapped_arrays
@@ -27,3 +28,10 @@ def reduce(value: Any, encoder: Encoder) -> Any:
 
         return shuffles.reduce(value, encoder.definitions.has_driver_files)
     return None
+
+
+def warn_about_copy(array: Any) -> None:
+    """An actor keeps its arguments, so checking a memmap after every call would be too slow."""
+    if type(array).__module__ == "numpy" and (filename := mapped_arrays.shared_file_of(array)) is not None:
+        text = f"an actor gets a copy of the memmap {filename!r}, and cannot change the file"
+        warnings.warn(f"{text}; if it only reads, open the file with mode='r'", RuntimeWarning, stacklevel=1)

@@ -14,7 +14,6 @@ import dataclasses
 import json
 import math
 import os
-import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
@@ -22,16 +21,17 @@ from typing import TYPE_CHECKING, Any
 from ..._future import poll_until
 from ..._retry import retrying
 from ...errors import DeadlockError, TimedOutError
+from ..printing.abandoned_calls import record_warning
 from .channel import read_value
 
 if TYPE_CHECKING:
     from ..._backend import Backend
-    from ..protocol import ResourceClaim
+    from ..protocol import Request, ResourceClaim
 
 # The holders of the resources that nodes declare. Those of a driver's own are below the prefix of its session.
 CLUSTER_HOLDERS, SESSION_HOLDERS = "faasm.resources", "resources"
 # A waiting task looks for holders that have crashed at this interval, and says what it waits for after the second.
-_CHECK_SECONDS, _WARNING_SECONDS = 1.0, 60.0
+_CHECK_SECONDS, _WARNING_SECONDS = 1.0, 10.0
 
 
 @dataclasses.dataclass
@@ -67,7 +67,7 @@ class _Semaphore:
         self._holder = holder
         self._checked_at = -math.inf
 
-    def acquire(self, actor_function: str) -> None:
+    def acquire(self, prefix: str, actor_function: str) -> None:
         own = Holder({claim.name: claim.amount for claim in self._claims}, actor_function)
 
         def add(value: bytes | None) -> bytes:
@@ -83,7 +83,8 @@ class _Semaphore:
 
         if not poll_until(self._backend, try_acquire, _WARNING_SECONDS):
             names = ", ".join(claim.name for claim in self._claims)
-            print(f"faasm: warning: a call has been waiting for the resource {names} for a minute", file=sys.stderr)
+            text = f"after {_WARNING_SECONDS:g} s, a task or an actor is still waiting for the resource {names}"
+            record_warning(self._backend, prefix, f"{text}, which actors and waiting tasks hold too")
             poll_until(self._backend, try_acquire, None)
 
     def _fits(self, holders: dict[str, Holder]) -> bool:
@@ -125,21 +126,21 @@ def _semaphores(backend: Backend, claims: Sequence[ResourceClaim], holder: str) 
 
 
 @contextlib.contextmanager
-def held_by_task(backend: Backend, claims: Sequence[ResourceClaim]) -> Iterator[None]:
+def held_by_task(backend: Backend, request: Request) -> Iterator[None]:
     """Waits for the resources, and holds them."""
     holder = os.urandom(12).hex()
     retrying(lambda: backend.lock(_lock_key(holder), False, False, None))
     with contextlib.ExitStack() as stack:
-        for semaphore in _semaphores(backend, claims, holder):
+        for semaphore in _semaphores(backend, request.claims, holder):
             stack.callback(semaphore.remove, [holder])
-            semaphore.acquire(actor_function="")
+            semaphore.acquire(request.deployment.key_prefix, actor_function="")
         yield
 
 
-def acquire_for_actor(backend: Backend, claims: Sequence[ResourceClaim], function: str, key: str) -> None:
+def acquire_for_actor(backend: Backend, request: Request, function: str, key: str) -> None:
     """Waits for the resources, unless the actor has them. It holds them until it is deleted."""
-    for semaphore in _semaphores(backend, claims, key):
-        semaphore.acquire(function)
+    for semaphore in _semaphores(backend, request.claims, key):
+        semaphore.acquire(request.deployment.key_prefix, function)
 
 
 def release_for_actor(backend: Backend, claims: Sequence[ResourceClaim], key: str) -> None:

@@ -120,7 +120,9 @@ class Runner:
 
     def _task_encoder(self, variant: Variant) -> Encoder:
         encoder = self.encoder()
-        if not variant.actor:
+        if variant.actor:
+            encoder.is_for_actor = True
+        else:
             encoder.is_for_task = True
             encoder.written_paths = {}
         return encoder
