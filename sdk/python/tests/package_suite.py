@@ -10,7 +10,6 @@ from __future__ import annotations
 import argparse
 import collections
 import configparser
-import fnmatch
 import json
 import os
 import random
@@ -20,6 +19,7 @@ import sys
 from typing import Any
 
 import tomllib
+from expectations import explains, matches
 from support import BINARY, COMMAND_TIMEOUT, SDK, Cluster
 
 TOOLCHAINS = SDK.parent / "toolchains"
@@ -85,9 +85,9 @@ class PackageRun:
 
     def _select_files(self) -> list[str]:
         files = json.loads(self._call({"list": self._suite["files"]}, check=True).stdout)
-        files = [file for file in files if not _matches(file, self._suite.get("exclude", []))]
+        files = [file for file in files if not matches(file, self._suite.get("exclude", []))]
         if self._options.only:
-            return [file for file in files if _matches(file, self._options.only)]
+            return [file for file in files if matches(file, self._options.only)]
         count = min(len(files), self._sample.get("files", len(files)))
         return sorted(random.Random(self._options.seed).sample(files, count))
 
@@ -121,20 +121,11 @@ class PackageRun:
         if self._outcomes.get(test) == "unexplained":
             return
         if outcome == "failed":
-            is_explained = any(_explains(it, test, message) for it in self._suite.get("failures", []))
+            is_explained = any(explains(it, test, message) for it in self._suite.get("failures", []))
             outcome = "explained" if is_explained else "unexplained"
             if not is_explained:
                 print(f"FAILED {test}\n{message}", flush=True)
         self._outcomes[test] = outcome
-
-
-def _matches(name: str, patterns: list[str]) -> bool:
-    return any(fnmatch.fnmatchcase(name, pattern) for pattern in patterns)
-
-
-def _explains(failure: dict[str, Any], test: str, message: str) -> bool:
-    assert failure["reason"] and failure.keys() & {"tests", "message"}, f"incomplete explanation: {failure}"
-    return _matches(test, failure.get("tests", ["*"])) and re.search(failure.get("message", ""), message) is not None
 
 
 def main() -> int:
