@@ -51,6 +51,7 @@ STEPS = [
     Step("previous-client", f"{HERE}/previous-client", HOUR, BUILD),
     Step("cpython", f"{HERE}/cpython", 3 * HOUR, BUILD),
     Step("python-extensions", f"{HERE}/python-extensions", 8 * HOUR, BUILD),
+    Step("python-libraries", f"{HERE}/python-libraries", 3 * HOUR, BUILD),
     Step("lapack", f"{HERE}/lapack", 2 * HOUR, BUILD),
     Step("pnetcdf", f"{HERE}/pnetcdf", 2 * HOUR, BUILD),
 ]
