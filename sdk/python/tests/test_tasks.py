@@ -491,6 +491,12 @@ class Modules(unittest.TestCase):
         self.assertEqual(done.stdout, "True\n3\n")
 
     @needs_numpy
+    @unittest.skipUnless(all(map(find_spec, ["numpy", "dask"])), "numpy or Dask is not installed")
+    def test_a_dask_array_gets_numpy_even_if_no_argument_needs_it(self):
+        source = "import dask.array, faasm; print(dask.array.arange(3, dtype='i2').compute(scheduler=faasm.Executor()))"
+        self.assertEqual(cluster.python(source).stdout, "[0 1 2]\n")
+
+    @needs_numpy
     @unittest.skipUnless(all(map(find_spec, ["numpy", "joblib"])), "numpy or joblib is not installed")
     def test_a_write_to_a_memmap_is_not_silently_lost(self):
         done = cluster.python("""

@@ -23,6 +23,8 @@ _PROVIDED = {"faasm", "pyfaasm", "__main__", "__mp_main__", "__future__"}
 # These are part of the numpy runtime, whatever version the driver has.
 _NUMPY_PACKAGES = {"numpy", "mpi4py"}
 _NUMPY_MODULES = {"numpy", "numpy.fft", "numpy.linalg", "numpy.random"}
+# These need numpy, although their distributions do not require it.
+_NUMPY_EXTRAS = ("dask.array.",)
 # A package's data files are sent with it, unless they are so large that they are probably a data set.
 _MAX_PACKAGE_DATA = 32 << 20
 
@@ -144,6 +146,8 @@ class Modules:
         elif origin is not None and (distribution := find_distribution(origin)) is not None:
             self.distributions[distribution] = is_certain or self.distributions.get(distribution, False)
             self._preload(name)
+            if f"{name}.".startswith(_NUMPY_EXTRAS):
+                return [("numpy", is_certain)]
         elif origin is not None and origin.suffix == ".so" and (requirement := requirement_for(origin)):
             self.extensions[requirement] = is_certain or self.extensions.get(requirement, False)
             self._preload(name)

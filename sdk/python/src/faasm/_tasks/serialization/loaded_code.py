@@ -8,13 +8,14 @@ import contextlib
 import functools
 import importlib.util
 import inspect
+import itertools
 import linecache
 import os
 import sys
 import time
 import warnings
 from collections.abc import Iterator
-from types import CodeType, FunctionType
+from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
 from ... import _imports
@@ -106,10 +107,20 @@ def origin_of_copy(code: CodeType) -> tuple[str, str]:
     """Returns the name and the text of the script, cell or module that has exactly this code, or an empty text."""
     script = getattr(sys.modules["__main__"], "__file__", "")
     cells = [name for name, entry in reversed([*linecache.cache.items()]) if len(entry) == 4 and entry[1] is None]
-    for path in [script, *cells, *_imports.sources]:
+    for path in itertools.chain([script, *cells, *_imports.sources], _installed_files_with(code)):
         if text := _version_with(path, code):
             return path, text
     return code.co_filename, ""
+
+
+def _installed_files_with(code: CodeType) -> Iterator[str]:
+    """Yields the files of the modules that define the outermost name around some code."""
+    name = getattr(code, "co_qualname", "").partition(".")[0]
+    for module in list(sys.modules.values()):
+        if type(module) is ModuleType and isinstance(path := vars(module).get("__file__"), str):
+            definition = vars(module).get(name)
+            if isinstance(definition, type | FunctionType) and definition.__module__ == module.__name__:
+                yield path
 
 
 def edited_function(record: _imports.ModuleRecord) -> str | None:
