@@ -47,7 +47,7 @@ def install() -> None:
     _patches["flask.testing"] = frameworks.patch_flask_testing
     _patches["django.test.client"] = frameworks.patch_django_testing
     _patches["joblib.parallel"] = joblib_backends.patch
-    _patches["cloudpickle.cloudpickle"] = _identify_classes_by_token
+    _patches["dask.tokenize"] = _hash_classes_by_token
     _patches["partd.file"] = _share_temporary_stores
     _patches["numpy._core._ufunc_config"] = _warn_about_error_modes
     # WASI has no other ids, and libraries only use them to tell threads apart.
@@ -101,18 +101,31 @@ def _run_anyio_inline(to_thread: Any) -> None:
     to_thread.run_sync = run_sync
 
 
-def _identify_classes_by_token(module: Any) -> None:
-    """Gives a class of the driver the same pickle in all tasks. Dask hashes that to assign keys to partitions."""
-    original = getattr(module, "_get_or_create_tracker_id", None)
+def _hash_classes_by_token(tokenize: Any) -> None:
+    """Gives the instances of a driver's class the same hash in all tasks, by which Dask assigns keys to partitions.
 
-    def tracker_id(cls: type) -> object:
-        classes = sys.modules.get("faasm._tasks.classes")
-        if classes is not None and (token := classes.existing_token(cls)):
-            module._lookup_class_or_track(token, cls)
-        return original(cls)  # type: ignore[misc]
+    The hash is that of a pickle, and cloudpickle's would differ for each copy of the class.
+    """
+    import io
+    import types
 
-    if original is not None:
-        module._get_or_create_tracker_id = tracker_id
+    cloudpickle = getattr(tokenize, "cloudpickle", None)
+    if cloudpickle is None:
+        return
+
+    class Pickler(cloudpickle.Pickler):  # type: ignore[name-defined]
+        def reducer_override(self, value: object) -> object:
+            classes = sys.modules.get("faasm._tasks.classes")
+            if classes is not None and isinstance(value, type) and (token := classes.existing_token(value)):
+                return classes.known_class, (token,)
+            return super().reducer_override(value)
+
+    def dumps(value: object, *args: Any, **options: Any) -> bytes:
+        file = io.BytesIO()
+        Pickler(file, *args, **options).dump(value)
+        return file.getvalue()
+
+    tokenize.cloudpickle = types.SimpleNamespace(**{**vars(cloudpickle), "dumps": dumps})
 
 
 def _share_temporary_stores(module: Any) -> None:
