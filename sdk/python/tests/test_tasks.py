@@ -361,7 +361,9 @@ class Modules(unittest.TestCase):
                 error = faasm.function(lambda: os.getenv(name), env={"B": "task"}).remote().exception()
                 assert f"variable {name} is not sent" in str(error), error
         """, env={**os.environ, "A": "driver"})  # fmt: skip
-        self.assertEqual((done.stdout, done.stderr), ("driver task task False\n", ""))
+        self.assertEqual(done.stdout, "driver task task False\n")
+        self.assertEqual(done.stderr.count("RuntimeWarning: "), 1, done.stderr)
+        self.assertIn("the script found the environment variable A unset", done.stderr)
 
     def test_tasks_do_not_truncate_a_modules_log_in_the_cluster(self):
         for delay in (True, False):

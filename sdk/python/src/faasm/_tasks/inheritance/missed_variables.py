@@ -101,7 +101,8 @@ def _matches(pattern: str, name: str) -> bool:
 
 def _warning(name: str, module: str, is_sent: bool) -> str:
     reason = "it was imported before the driver's variables were set" if is_sent else "the driver's value is not sent"
+    reader = "the script" if module == "__main__" else module
     return (
-        f"{module} found the environment variable {name} unset in the cluster, because {reason}; "
+        f"{reader} found the environment variable {name} unset in the cluster, because {reason}; "
         f"pass env={{{name!r}: os.environ[{name!r}]}}"
     )
