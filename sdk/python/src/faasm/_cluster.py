@@ -198,9 +198,8 @@ def _declared_resources() -> Mapping[str, DeclaredResource]:
     if not (backend.own_resources or backend.capacity().named_resources):
         return {}
     from ._tasks.current import runner
-    from ._tasks.submission.resource_claims import declared_resources
 
-    return declared_resources(backend, runner().target.store().prefix)
+    return runner().target.declared_resources()
 
 
 def _describe(node: dict[str, Any]) -> dict[str, Any]:

@@ -64,6 +64,9 @@ class Backend:
     def has_scheduling(self):
         return False
 
+    def declared_resources(self):
+        return {}
+
     def store(self):
         raise AssertionError("the values of these tests are small")
 

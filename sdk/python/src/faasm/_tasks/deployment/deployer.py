@@ -28,11 +28,12 @@ from ..errors import DeploymentError
 from ..inheritance.variables import ModuleVariables
 from ..options import Variant, parse_variant, variant_id
 from ..printing import progress
-from ..protocol import Deployment
+from ..protocol import DeclaredResource, Deployment
 from ..serialization.dependencies import COMMON_MODULES, THREADS, Dependencies, declared_variants, packages_of
 from ..session.actor_cleanup import actor_function
 from ..session.sessions import Session
 from ..submission.admission import Limits
+from ..submission.resources import CLUSTER_HOLDERS, SESSION_HOLDERS
 from .modules import Modules, modules_of_main, standard_modules_of_main
 from .project import Project
 
@@ -134,6 +135,14 @@ class Deployer:
 
     def store(self) -> Store:
         return self._session.store
+
+    def declared_resources(self) -> dict[str, DeclaredResource]:
+        """The driver's own replace those of the nodes."""
+        on_nodes = self._backend.capacity().named_resources
+        declared = {name: DeclaredResource(CLUSTER_HOLDERS, it.amount) for name, it in on_nodes.items()}
+        for name, amount in self._backend.own_resources.items():
+            declared[name] = DeclaredResource(self._session.store.prefix + SESSION_HOLDERS, amount)
+        return declared
 
     def limits(self) -> Limits:
         capacity, most = self._backend.capacity(), self._backend.max_calls // _EARLY_DIVISOR

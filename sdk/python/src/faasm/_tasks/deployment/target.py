@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from ..._call import CallOptions
 from ...errors import NotSupportedError
 from ..options import Variant, variant_id
-from ..protocol import WORKER, Context, Deployment
+from ..protocol import WORKER, Context, DeclaredResource, Deployment
 from ..store import Store, new_prefix
 from ..submission.admission import MIN_TASK_BYTES, Limits
 
@@ -43,6 +43,9 @@ class Target(Protocol):
 
     def store(self) -> Store:
         """Returns the store for large values."""
+
+    def declared_resources(self) -> Mapping[str, DeclaredResource]:
+        """Returns the named resources that tasks can hold."""
 
     def limits(self) -> Limits:
         """Returns what determines the number of tasks in flight."""
@@ -97,6 +100,9 @@ class NestedTarget:
 
     def store(self) -> Store:
         return self._store
+
+    def declared_resources(self) -> Mapping[str, DeclaredResource]:
+        return self._context.resources or {}
 
     def limits(self) -> Limits:
         now = time.monotonic()

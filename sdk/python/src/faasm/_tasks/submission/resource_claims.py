@@ -8,18 +8,6 @@ from typing import Any
 from ..._session import INSIDE
 from ...errors import InvalidArgumentError
 from ..protocol import DeclaredResource, ResourceClaim
-from .resources import CLUSTER_HOLDERS, SESSION_HOLDERS
-
-
-def declared_resources(backend: Any, prefix: str) -> dict[str, DeclaredResource]:
-    """On a driver, returns the resources by name. Its own replace those of the nodes."""
-    on_nodes = backend.capacity().named_resources
-    if not (on_nodes or backend.own_resources):
-        return {}
-    declared = {name: DeclaredResource(CLUSTER_HOLDERS, it.amount) for name, it in on_nodes.items()}
-    for name, amount in backend.own_resources.items():
-        declared[name] = DeclaredResource(prefix + SESSION_HOLDERS, amount)
-    return declared
 
 
 def claims_of(wanted: Mapping[str, int], declared: Mapping[str, DeclaredResource]) -> tuple[ResourceClaim, ...]:

@@ -200,7 +200,7 @@ class Runner:
         declared = context.resources or {}
         if not INSIDE and not wanted.keys() <= declared.keys() | self._undeclared:
             cast(Any, self.backend).refresh_capacity()  # A node may have declared it lately.
-            declared = context.resources = resource_claims.declared_resources(self.backend, self.target.store().prefix)
+            declared = context.resources = self.target.declared_resources()
             self._undeclared |= wanted.keys() - declared.keys()
         for text in resource_claims.warnings_about(self.backend, wanted, declared):
             self.warn_once(text)
@@ -225,7 +225,7 @@ class Runner:
         context.has_objects = self.backend.has_scheduling()
         context.ignores_unread_errors = are_ignored_by_environment()
         context.reads_abandoned_calls = not context.ignores_unread_errors
-        context.resources = resource_claims.declared_resources(self.backend, self.target.store().prefix)
+        context.resources = self.target.declared_resources()
         context.namespace = getattr(self.backend, "namespace", "")
         limits = self.target.limits()
         context.node_cores, context.cluster_memory = limits.node_cores, limits.memory
