@@ -4,8 +4,9 @@
 //! queued between them. That deadlocks readers that hold several locks or wait for each other.
 //! Readers may therefore overtake, but only while the writer has to wait anyway, for a holder that
 //! did not overtake it. If the remaining holders then take long, they may be waiting for a queued
-//! reader, and [`LockQueue::end_stall`] allows overtaking again. The timeout doubles each time, so
-//! it eventually exceeds the readers' epochs, and the writer gets its turn.
+//! reader, so [`LockQueue::end_stall`] admits those that are queued. A holder that outlasts a second
+//! stall may be waiting for many epochs of others, and allows overtaking again. The timeout doubles
+//! each time, so it eventually exceeds the readers' epochs, and the writer gets its turn.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -23,6 +24,8 @@ pub struct LockQueue {
     holders: Vec<QueueHolder>,
     waiting: VecDeque<(u32, LockKind)>,
     stall: ReaderStall,
+    /// How many queued readers the end of a stall has yet to admit.
+    readers_to_admit: usize,
 }
 
 #[derive(Debug)]
@@ -30,6 +33,13 @@ struct QueueHolder {
     rank: u32,
     kind: LockKind,
     has_overtaken: bool,
+    has_outlasted_stall: bool,
+}
+
+impl QueueHolder {
+    fn new(rank: u32, kind: LockKind, has_overtaken: bool) -> Self {
+        Self { rank, kind, has_overtaken, has_outlasted_stall: false }
+    }
 }
 
 /// Identifies a period in which readers wait although only readers hold the lock.
@@ -53,7 +63,7 @@ impl LockQueue {
         let has_overtaken = !self.waiting.is_empty();
         let is_free = self.is_compatible(kind) && (!has_overtaken || self.may_overtake());
         if is_free {
-            self.holders.push(QueueHolder { rank, kind, has_overtaken });
+            self.holders.push(QueueHolder::new(rank, kind, has_overtaken));
         }
         is_free
     }
@@ -82,12 +92,14 @@ impl LockQueue {
 
     /// Grants a request, if possible, and returns its rank.
     pub fn grant_next(&mut self) -> Option<u32> {
-        let index = self.first_compatible().filter(|index| *index == 0 || self.may_overtake())?;
+        let may_overtake = self.readers_to_admit > 0 || self.may_overtake();
+        self.readers_to_admit = self.readers_to_admit.saturating_sub(1);
+        let index = self.first_compatible().filter(|index| *index == 0 || may_overtake)?;
         let (rank, kind) = self.waiting.remove(index)?;
         if index == 0 {
             self.stall = ReaderStall { turn: self.stall.turn + 1, timeouts: 0 };
         }
-        self.holders.push(QueueHolder { rank, kind, has_overtaken: index > 0 });
+        self.holders.push(QueueHolder::new(rank, kind, index > 0));
         Some(rank)
     }
 
@@ -96,10 +108,18 @@ impl LockQueue {
         self.first_compatible().map(|_| self.stall)
     }
 
-    /// Lets readers overtake again, unless the stall has ended before its timeout.
+    /// Admits the queued readers, unless the stall has ended before its timeout.
+    ///
+    /// Allowing all overtaking at once would let readers that meet in every epoch stall again in the
+    /// next one, with twice the timeout, before the writer has had its turn.
     pub fn end_stall(&mut self, stall: ReaderStall) {
         if self.stall() == Some(stall) {
-            self.holders.iter_mut().for_each(|holder| holder.has_overtaken = false);
+            for holder in &mut self.holders {
+                holder.has_overtaken = !holder.has_outlasted_stall;
+                holder.has_outlasted_stall = true;
+            }
+            self.readers_to_admit =
+                self.waiting.iter().filter(|(_, kind)| *kind == LockKind::Shared).count();
             self.stall.timeouts += 1;
         }
     }
@@ -126,5 +146,5 @@ impl LockQueue {
 }
 
 // No rank waits for a lock at a checkpoint.
-persist! { struct LockQueue { holders } rebuilt { waiting, stall } }
-persist! { struct QueueHolder { rank, kind, has_overtaken } }
+persist! { struct LockQueue { holders } rebuilt { waiting, stall, readers_to_admit } }
+persist! { struct QueueHolder { rank, kind, has_overtaken } rebuilt { has_outlasted_stall } }

@@ -49,6 +49,25 @@ fn stalled_readers_are_admitted_after_a_timeout_that_doubles() {
 }
 
 #[test]
+fn the_writer_follows_readers_that_have_met_after_a_stall() {
+    let mut lock = stalled_lock();
+    lock.end_stall(lock.stall().unwrap());
+    assert_eq!((lock.grant_next(), lock.grant_next()), (Some(0), None));
+    assert!(lock.remove(0).is_some() && !lock.acquire(0, Shared));
+    assert_eq!((lock.remove(2), lock.grant_next()), (Some(Shared), Some(1)));
+}
+
+#[test]
+fn readers_overtake_freely_beside_a_holder_that_has_outlasted_two_stalls() {
+    let mut lock = stalled_lock();
+    for is_free in [false, true] {
+        lock.end_stall(lock.stall().unwrap());
+        assert_eq!((lock.grant_next(), lock.remove(0)), (Some(0), Some(Shared)));
+        assert_eq!(lock.acquire(0, Shared), is_free);
+    }
+}
+
+#[test]
 fn a_segment_is_covered_only_if_each_of_its_bytes_is_attached() {
     let mut regions = ExposedRegions::new(100..110);
     regions.attach(110..120).unwrap();
