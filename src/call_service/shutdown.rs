@@ -38,6 +38,12 @@ impl CallService {
             self.calls.return_queued_durable_calls();
             tokio::time::sleep(IDLE_POLL_INTERVAL).await;
         }
+        if self.is_busy() && !grace.is_zero() {
+            tracing::warn!(
+                "aborting the calls and jobs that are still running; `calls.shutdown_grace` sets \
+                 how long they get to complete or to store a checkpoint"
+            );
+        }
         self.calls.handle(TreeEvent::Cancel(CancelScope::All, TerminationReason::Stopping));
         self.wait_until_idle(ABORT_TIMEOUT).await;
         self.calls.handle(TreeEvent::AbandonRoots(TerminationReason::Stopping));

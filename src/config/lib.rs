@@ -328,6 +328,17 @@ pub struct CallOptions {
     /// and half for the rest.
     #[serde(with = "SizeSetting")]
     pub spill_bytes: usize,
+    /// How long running calls get to complete, and jobs to store a checkpoint, when the node is
+    /// stopped. The node's supervisor must wait 12 s longer. Defaults to 10 s.
+    #[serde(with = "TimeSetting", skip_serializing_if = "is_default_shutdown_grace")]
+    pub shutdown_grace: Duration,
+}
+
+const DEFAULT_SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
+
+/// The default is not written to files, which the previous release must be able to read.
+fn is_default_shutdown_grace(grace: &Duration) -> bool {
+    *grace == DEFAULT_SHUTDOWN_GRACE
 }
 
 impl Default for CallOptions {
@@ -341,6 +352,7 @@ impl Default for CallOptions {
             held_bytes: None,
             record_bytes: None,
             spill_bytes: 64 << 30,
+            shutdown_grace: DEFAULT_SHUTDOWN_GRACE,
         }
     }
 }

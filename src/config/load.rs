@@ -170,6 +170,9 @@ impl NodeOptions {
         if self.function.busy_poll_percent > 1_000 {
             return Err(ConfigProblem::new("function.busy_poll_percent", "must be at most 1000"));
         }
+        if self.calls.shutdown_grace.as_secs() > 24 * 3600 {
+            return Err(ConfigProblem::new("calls.shutdown_grace", "must be at most 24 h"));
+        }
         if !(1..=24 * 3600).contains(&self.objects.lease.as_secs()) {
             return Err(ConfigProblem::new("objects.lease", "must be between 1 s and 24 h"));
         }

@@ -20,10 +20,8 @@ use crate::{Node, NodeExitReason};
 const BLOCKING_KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// The initial size of the file descriptor table, at 8 bytes per entry.
 const RESERVED_DESCRIPTORS: i32 = 1 << 14;
-/// How long running calls get to complete when the node is stopped.
-pub const STOP_GRACE: Duration = Duration::from_secs(10);
-/// How much longer the shutdown may take before the process exits anyway: the sum of the limits of
-/// its steps, plus a margin. Most of it is for handing over records and outputs.
+/// How much longer than its grace period the shutdown may take before the process exits anyway: the
+/// sum of the limits of its steps, plus a margin. Most of it is for handing over records and outputs.
 pub const STOP_MARGIN: Duration = Duration::from_secs(12);
 /// How long detached tasks get to finish when the runtime shuts down.
 const RUNTIME_GRACE: Duration = Duration::from_secs(1);
@@ -86,6 +84,8 @@ async fn run_until_stopped(config: NodeConfig, owns_cluster_file: bool) -> Resul
     let mut cpu_time = CpuTimeSignal::install().map_err(RunError::Signals)?;
     let file_size = FileSizeSignal::install().map_err(RunError::Signals)?;
     let id = config.node;
+    let mut grace = config.options.calls.shutdown_grace;
+    let stop_timeout = grace + STOP_MARGIN;
     let removed = NodeDirectory::new(&config.data_dir).removed_marker();
     let (dir, cluster) = (config.data_dir.clone(), config.cluster.clone());
     let node = tokio::select! {
@@ -102,7 +102,6 @@ async fn run_until_stopped(config: NodeConfig, owns_cluster_file: bool) -> Resul
         "node started"
     );
     let mut result = Ok(());
-    let mut grace = STOP_GRACE;
     tokio::select! {
         name = stop.recv() => tracing::info!("received {name}; stopping"),
         error = cpu_time.recv() => {
@@ -130,7 +129,7 @@ async fn run_until_stopped(config: NodeConfig, owns_cluster_file: bool) -> Resul
             }
         },
     }
-    let stopping = tokio::time::timeout(STOP_GRACE + STOP_MARGIN, node.stop(grace));
+    let stopping = tokio::time::timeout(stop_timeout, node.stop(grace));
     tokio::select! {
         stopped = stopping => match stopped {
             Ok(()) => tracing::info!("stopped"),

@@ -127,7 +127,8 @@ impl Actors {
         self.shell.handle(ActorEvent::Tick);
     }
 
-    /// Waits until the other nodes that are stopping have stored their actors.
+    /// Waits until the other nodes that are stopping have drained their calls and stored their
+    /// actors. This node must have done so.
     pub async fn wait_for_stopping_peers(&self, deadline: Instant) {
         self.shell.wait_for_stopping_peers(deadline).await;
     }

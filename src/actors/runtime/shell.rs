@@ -74,6 +74,8 @@ pub(super) struct ActorShell {
     pub memory: ActorMemory,
     pub image_transfers: Arc<Semaphore>,
     pub is_stopping: AtomicBool,
+    /// Whether the node is stopping, and its calls have completed or were aborted.
+    pub has_drained_calls: AtomicBool,
     /// The number of warnings since the last housekeeping.
     pub warnings: AtomicU32,
     pub metrics: ActorMetrics,
@@ -125,6 +127,7 @@ impl ActorShell {
             memory,
             image_transfers: Arc::new(Semaphore::new(MAX_IMAGE_TRANSFERS)),
             is_stopping: AtomicBool::new(false),
+            has_drained_calls: AtomicBool::new(false),
             warnings: AtomicU32::new(0),
             metrics: ActorMetrics::register(),
         }

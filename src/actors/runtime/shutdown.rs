@@ -1,5 +1,6 @@
-//! Keeps the quorum while a whole cluster stops. Otherwise the nodes without actors would exit
-//! first, and the others could no longer store their volatile actors.
+//! Keeps the quorum while a whole cluster stops. Otherwise the idle nodes would exit first, and the
+//! others could no longer store their volatile actors, the checkpoints of their jobs, or the outcomes
+//! of their durable calls.
 //!
 //! A stopping node polls its peers with an empty request.
 
@@ -21,15 +22,22 @@ const SIGNAL_SKEW: Duration = Duration::from_millis(250);
 /// A peer that is silent for this long does not delay the shutdown further.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Whether a node has active actors, and whether it is stopping.
+/// Whether a node still needs the quorum, and whether it is stopping.
 type ShutdownStatus = (bool, bool);
 
 impl ActorShell {
     pub fn shutdown_status(&self) -> ShutdownStatus {
-        (self.tables.lock().node.active_count() > 0, self.is_stopping.load(Ordering::Relaxed))
+        let is_stopping = self.is_stopping.load(Ordering::Relaxed);
+        let has_calls = if is_stopping {
+            !self.has_drained_calls.load(Ordering::Relaxed)
+        } else {
+            self.calls.read(|tree| !tree.is_empty())
+        };
+        (has_calls || self.tables.lock().node.active_count() > 0, is_stopping)
     }
 
     pub async fn wait_for_stopping_peers(&self, deadline: Instant) {
+        self.has_drained_calls.store(true, Ordering::Relaxed);
         if self.calls.node.check_actors_allowed().is_ok() {
             let peers = self.calls.node.connected().into_keys();
             join_all(peers.map(|peer| self.wait_for_peer(peer, deadline))).await;

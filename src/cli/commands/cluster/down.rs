@@ -3,7 +3,8 @@
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
-use faasm_node::process::{STOP_GRACE, STOP_MARGIN};
+use faasm_config::NodeOptions;
+use faasm_node::process::STOP_MARGIN;
 use faasm_terminal::progress::Progress;
 use faasm_types::id::NodeId;
 use serde::Serialize;
@@ -15,9 +16,8 @@ use crate::local::process::{ProcessIdentity, RunningProcess};
 use crate::out::table::{TextTable, or_dash};
 use crate::{GlobalArgs, out};
 
-/// How long a node gets to stop before it is killed: its own shutdown limit plus a margin.
-const STOP_TIMEOUT: Duration =
-    STOP_GRACE.saturating_add(STOP_MARGIN).saturating_add(Duration::from_secs(2));
+/// How much longer than its grace period a node gets before it is killed. It exceeds the node's limit.
+const KILL_MARGIN: Duration = STOP_MARGIN.saturating_add(Duration::from_secs(2));
 /// How long to wait for a killed process to exit.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -63,8 +63,11 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> CliResult<()> {
     let ids: Vec<NodeId> = config.nodes.iter().map(|node| NodeId(node.id)).collect();
     let find = |id: &NodeId| ProcessIdentity::read(&layout.pid_file(*id))?.running();
     let running: Vec<Option<RunningProcess>> = ids.iter().map(find).collect();
-    let progress = Progress::step("stopping the nodes; running calls have 10 s to complete");
-    let mut outcomes = stop(&running, STOP_TIMEOUT);
+    let grace = grace_period(layout);
+    let seconds = grace.as_secs_f64();
+    let progress =
+        Progress::step(format!("stopping the nodes; running calls have {seconds} s to complete"));
+    let mut outcomes = stop(&running, grace + KILL_MARGIN);
     for (node, end) in config.nodes.iter().zip(&mut outcomes) {
         if *end == NodeStopOutcome::Down && status::inspect_node(layout, &config, node, None).up {
             *end = NodeStopOutcome::Foreign;
@@ -92,6 +95,17 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> CliResult<()> {
         return Err(CliError::local(format!("node {} did not exit after SIGKILL", view.node)));
     }
     Ok(())
+}
+
+/// The nodes' grace period. A cluster must be able to stop even if its settings cannot be read.
+fn grace_period(layout: &ClusterDirectory) -> Duration {
+    let path = layout.options();
+    let loaded = path.exists().then(|| NodeOptions::load(&path)).transpose();
+    let options = loaded.unwrap_or_else(|error| {
+        out::note(format_args!("faasm: warning: assuming the default grace period: {error}"));
+        None
+    });
+    options.unwrap_or_default().calls.shutdown_grace
 }
 
 /// Sends SIGTERM to all processes, then SIGKILL to those that are still running after `grace`.
