@@ -93,8 +93,11 @@ pub const FAILURE_RETENTION: Duration = Duration::from_secs(24 * 3600);
 
 /// The minimum of [`default_deadline`].
 pub const DEFAULT_DEADLINE: Duration = Duration::from_secs(300);
-/// The longest deadline that a request may specify.
+/// The longest deadline that a request may specify, unless it is for a job.
 pub const MAX_DEADLINE: Duration = Duration::from_secs(24 * 3600);
+/// The longest deadline of a job. One above [`MAX_DEADLINE`] requires protocol version 14, because
+/// earlier nodes would end its ranks after a day.
+pub const MAX_JOB_DEADLINE: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// The deadline of a tree whose request has no timeout: long enough for the root function to use
 /// its whole run time.

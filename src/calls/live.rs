@@ -327,7 +327,7 @@ impl LiveCall {
 
     /// Returns the reason to abort the call if it has exceeded its deadline or run time.
     pub(super) fn expiry_reason(&self, now: Instant) -> Option<TerminationReason> {
-        let limit = Duration::from_millis(self.spec.entry.limits.run_ms);
+        let limit = self.spec.run_limit();
         if let Some(activation) = self.spec.role.activation() {
             let is_exempt = self.control.is_exempt_from_run_limit(limit);
             let limit = if is_exempt { Duration::MAX } else { limit };

@@ -17,10 +17,10 @@ use faasm_wire::calls::{CallEntry, FunctionDetails, StartCall, StartScheduling, 
 use faasm_wire::function::{FunctionSettings, PlacementPolicy, UploadOptions};
 use futures_util::future::BoxFuture;
 
-use super::MAX_DEADLINE;
 use super::accounts::{CallAccounts, LocalFunction, UserAccount};
 use super::budget::OutputShare;
 use super::role::CallRole;
+use super::{MAX_DEADLINE, MAX_JOB_DEADLINE};
 
 /// The context that a call inherits from its parent. Only the depth differs within a tree, except
 /// that each child of an activation has its own deadline and trace.
@@ -147,6 +147,16 @@ impl CallSpec {
         }
     }
 
+    /// How long the call may run once it has started. For a job and its ranks, a limit of exactly a
+    /// day leaves that to the deadline: it is the default of MPI programs, which `--timeout` extends.
+    pub fn run_limit(&self) -> Duration {
+        let limit = Duration::from_millis(self.entry.limits.run_ms);
+        match self.role {
+            CallRole::Job(_) | CallRole::Rank(..) if limit == MAX_DEADLINE => MAX_JOB_DEADLINE,
+            _ => limit,
+        }
+    }
+
     /// Builds the spec of a call that another node sent, and reserves memory for its whole input.
     pub(super) fn from_wire(
         accounts: &CallAccounts,
@@ -157,7 +167,7 @@ impl CallSpec {
         let TreeContext { root, coordinator, fencing_token, depth, trace, caller_span, .. } =
             start.tree;
         let remaining = Duration::from_millis(start.tree.remaining_ms);
-        let deadline = clock::now() + remaining.min(MAX_DEADLINE);
+        let deadline = clock::now() + remaining.min(MAX_JOB_DEADLINE);
         let tree = TreeSpec {
             root,
             coordinator,

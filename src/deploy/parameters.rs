@@ -14,8 +14,8 @@ use crate::error::SettingsError;
 
 /// Linear memory, in bytes. The minimum is one WebAssembly page.
 const MEMORY_RANGE: RangeInclusive<u64> = (64 << 10)..=FunctionLimits::MAX_MEMORY;
-/// Longer work should be split into calls, which can be rescheduled.
-const RUN_TIME_RANGE_MS: RangeInclusive<u64> = 1..=(24 * 3_600_000);
+/// Up to the longest deadline of a job. That of any other call is at most a day.
+const RUN_TIME_RANGE_MS: RangeInclusive<u64> = 1..=(365 * 24 * 3_600_000);
 /// Output is kept in memory until it is fetched.
 const OUTPUT_RANGE: RangeInclusive<u64> = 0..=(1 << 30);
 /// The log is kept in memory with the call record.

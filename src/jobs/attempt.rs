@@ -132,7 +132,7 @@ impl<'a> JobAttempt<'a> {
         });
         let specs = specs.collect::<Result<Vec<_>, ProcessError>>()?;
         let deadline = faasm_util::clock::now()
-            + Duration::from_millis(request.timeout_ms).min(faasm_calls::MAX_DEADLINE);
+            + Duration::from_millis(request.timeout_ms).min(faasm_calls::MAX_JOB_DEADLINE);
         let mut backoff = reserve_backoff();
         loop {
             if let Some(reservations) = self.reserve(&request.commands, &specs).await {

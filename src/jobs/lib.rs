@@ -37,11 +37,11 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use faasm_calls::Calls;
 use faasm_calls::accounts::CallPermit;
 use faasm_calls::ports::CALL_REQUEST_TIMEOUT;
 use faasm_calls::role::{CallRole, JobPort, RankCall};
 use faasm_calls::spec::CallSpec;
+use faasm_calls::{Calls, MAX_DEADLINE};
 use faasm_instance::{CallTask, RankProvider};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
@@ -50,6 +50,7 @@ use faasm_wire::calls::{CallMessage, CallReply, CallRequest};
 use faasm_wire::jobs::{JobMessage, JobRequest};
 use faasm_wire::mpi::processes::{MAX_JOB_RANKS, ProcessError};
 use faasm_wire::mpi::{MAX_RANKS, RankAssignment, WorldId};
+use faasm_wire::protocol::PROTOCOL_0_5;
 use parking_lot::Mutex;
 
 pub use checkpoints::CheckpointServices;
@@ -112,6 +113,9 @@ impl Jobs {
         if job.checkpoints.is_some() || job.retries.is_some() {
             self.check_restart_options_allowed()?;
         }
+        if clock::remaining(spec.tree.deadline) > MAX_DEADLINE {
+            self.check_finalized("a job cannot have a timeout above a day")?;
+        }
         if job.checkpoints.is_some() && spec.tree.fencing_token == 0 {
             let detail = "a job with checkpoints is a durable call; submit it asynchronously, and \
                           follow its log";
@@ -127,6 +131,19 @@ impl Jobs {
             return Err(CallError::new(Errno::Full, detail));
         };
         Ok(CallRole::Job(JobRun::new(self.clone(), spec, job, entry)))
+    }
+
+    /// Rejects a feature of release 0.5 until the upgrade is finalized. `what` is a clause.
+    pub fn check_finalized(&self, what: &str) -> Result<(), CallError> {
+        if self.is_finalized() {
+            return Ok(());
+        }
+        let detail = format!("{what} during an upgrade; run `faasm upgrade finalize`");
+        Err(CallError::new(Errno::NoSys, detail))
+    }
+
+    fn is_finalized(&self) -> bool {
+        self.calls.node.consensus.cluster_version().allows(PROTOCOL_0_5)
     }
 
     /// Returns a job that this node has launched and that has not completed.

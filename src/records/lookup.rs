@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use faasm_calls::MAX_DEADLINE;
+use faasm_calls::MAX_JOB_DEADLINE;
 use faasm_calls::completion::CallPayload;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, Name, NodeId};
@@ -113,7 +113,7 @@ impl Records {
         call: CallId,
         timeout: Duration,
     ) -> Result<StoredRecord, CallError> {
-        let deadline = clock::now() + timeout.min(MAX_DEADLINE);
+        let deadline = clock::now() + timeout.min(MAX_JOB_DEADLINE);
         let mut backoff = Backoff::new(POLL_BACKOFF.0, POLL_BACKOFF.1);
         loop {
             if let Some(root) = self.root(call) {

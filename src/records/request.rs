@@ -9,7 +9,7 @@ use faasm_calls::messages::{check_actor, check_not_actor, keyed_sequence};
 use faasm_calls::ports::CallPorts;
 use faasm_calls::role::{CallRole, MessageCall};
 use faasm_calls::spec::{CallSpec, TreeSpec};
-use faasm_calls::{MAX_DEADLINE, default_deadline};
+use faasm_calls::{MAX_DEADLINE, MAX_JOB_DEADLINE, default_deadline};
 use faasm_instance::CallDescription;
 use faasm_job_store::JobHeader;
 use faasm_jobs::JobSpec;
@@ -160,11 +160,12 @@ impl InvokeRequest {
             }
         });
         let timeout = self.timeout.unwrap_or_else(|| default_deadline(&entry.limits));
+        let max_timeout = if self.job.is_some() { MAX_JOB_DEADLINE } else { MAX_DEADLINE };
         let tree = TreeSpec {
             root: call,
             coordinator: node.me,
             fencing_token,
-            deadline: clock::now() + timeout.min(MAX_DEADLINE),
+            deadline: clock::now() + timeout.min(max_timeout),
             depth: 0,
             trace: if self.trace == 0 { node.random_u128() } else { self.trace },
             caller_span: self.caller_span,

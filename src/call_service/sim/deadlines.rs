@@ -1,11 +1,13 @@
-//! The deadline of a call whose request has no timeout.
+//! The deadlines of calls, with and without a timeout in their requests.
 
 use std::time::Duration;
 
+use faasm_jobs::{JobSpec, RankMapping};
 use faasm_records::InvokeRequest;
 use faasm_records::schedules::{self, ScheduleRule};
 use faasm_types::id::{FunctionKey, Name};
 use faasm_util::clock;
+use faasm_wire::protocol::PROTOCOL_0_5;
 
 use super::durable_calls::{on_node, on_three_nodes, request};
 
@@ -46,4 +48,33 @@ fn the_default_deadline_is_at_least_five_minutes() {
 #[test]
 fn a_timeout_overrides_the_run_time() {
     assert_deadline("long", Some(Duration::from_secs(20)), Duration::from_secs(20));
+}
+
+#[test]
+fn the_ranks_of_a_job_have_its_deadline_of_three_days_on_every_node() {
+    const TIMEOUT: Duration = Duration::from_secs(3 * 24 * 3600);
+    on_three_nodes(|world, nodes| async move {
+        nodes.iter().for_each(|node| world.version_of(node.process.node).raise(PROTOCOL_0_5));
+        let job = JobSpec { map_by: RankMapping::Node, ..JobSpec::with_ranks(3) };
+        let request = InvokeRequest { job: Some(job), timeout: Some(TIMEOUT), ..request() };
+        on_node(&nodes[0], |service| async move { service.invoker.submit(request).await })
+            .await
+            .unwrap()
+            .unwrap();
+        for node in &nodes {
+            let remaining = on_node(node, |service| async move {
+                for _ in 0..1_000 {
+                    let deadline = service
+                        .calls
+                        .read(|tree| tree.hosted().map(|it| it.spec.tree.deadline).min());
+                    if let Some(deadline) = deadline {
+                        return clock::remaining(deadline);
+                    }
+                    tokio::time::sleep(Duration::from_millis(1)).await;
+                }
+                panic!("the node runs no rank");
+            });
+            assert!(remaining.await.unwrap() > TIMEOUT * 8 / 10);
+        }
+    });
 }

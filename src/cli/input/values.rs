@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use faasm_calls::MAX_DEADLINE;
+use faasm_calls::{MAX_DEADLINE, MAX_JOB_DEADLINE};
 use faasm_config::units::parse_duration;
 
 use crate::exit::{CliError, CliResult};
@@ -21,11 +21,19 @@ pub fn parse_variable(option: &str, text: &str) -> CliResult<(String, String)> {
 }
 
 pub fn timeout(text: &str) -> Result<Duration, String> {
+    time_up_to(text, MAX_DEADLINE, "24h")
+}
+
+pub fn job_timeout(text: &str) -> Result<Duration, String> {
+    time_up_to(text, MAX_JOB_DEADLINE, "365d")
+}
+
+fn time_up_to(text: &str, max: Duration, max_text: &str) -> Result<Duration, String> {
     let time = parse_duration(text).map_err(|error| error.to_string())?;
-    match time.as_millis() == 0 || time > MAX_DEADLINE {
-        true => Err(format!("must be between 1ms and {}h", MAX_DEADLINE.as_secs() / 3600)),
-        false => Ok(time),
+    if time.as_millis() == 0 || time > max {
+        return Err(format!("must be between 1ms and {max_text}"));
     }
+    Ok(time)
 }
 
 /// Converts the value of `--at` to an RFC 3339 timestamp.

@@ -57,8 +57,8 @@ impl JobParameters {
             "checkpoint" => self.checkpoint = query::parse_bool(name, value)?,
             "checkpoint_every" => {
                 let every = parse_duration(value).map_err(|error| invalid(error.to_string()))?;
-                if every.as_millis() == 0 || every > faasm_calls::MAX_DEADLINE {
-                    return Err(invalid("must be between 1ms and 24h".into()));
+                if every.as_millis() == 0 || every > faasm_calls::MAX_JOB_DEADLINE {
+                    return Err(invalid("must be between 1ms and 365d".into()));
                 }
                 self.checkpoint_every_ms = Some(every.as_millis() as u64);
             }
@@ -196,7 +196,7 @@ mod tests {
             ..JobSpec::with_ranks(8)
         };
         assert_eq!(job, Some(expected));
-        assert_eq!(parse("mpi=1").unwrap(), Some(JobSpec::with_ranks(1)));
+        assert_eq!(parse("timeout=365d&mpi=1").unwrap(), Some(JobSpec::with_ranks(1)));
         for (query, every_ms) in [("checkpoint", 0), ("checkpoint_every=1m", 60_000)] {
             let job = parse(&format!("mpi=2&retries=5&{query}")).unwrap().unwrap();
             assert_eq!(job.checkpoints, Some(CheckpointOptions { every_ms }));
@@ -219,6 +219,8 @@ mod tests {
             "checkpoint",
             "retries=1",
             "mpi=2&checkpoint_every=0s",
+            "mpi=2&timeout=366d",
+            "timeout=25h",
             "mpi=2&node=1",
             "mpi=2&policy=spread",
             "mpi=2&stream&async",

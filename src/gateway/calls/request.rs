@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use faasm_api::calls::LIVE_CURSOR;
-use faasm_calls::MAX_DEADLINE;
+use faasm_calls::{MAX_DEADLINE, MAX_JOB_DEADLINE};
 use faasm_config::units::parse_duration;
 use faasm_instance::ENV_ARG_PREFIX;
 use faasm_instance::InterruptScope;
@@ -72,6 +72,7 @@ impl InvocationRequest {
         let (mut detached, mut stream, mut due_ms) = (false, false, None);
         let (mut logs, mut fail_status) = (false, false);
         let mut announce = false;
+        let mut timeout = None;
         let mut actor = ActorParameters::default();
         let mut job = JobParameters::default();
         let mut scheduling = SchedulingParameters::default();
@@ -83,7 +84,7 @@ impl InvocationRequest {
             match name.as_str() {
                 "async" => detached = query::parse_bool(&name, &value)?,
                 "at" | "in" => due_ms = Some(parse_due_time(&name, &value)?),
-                "timeout" => invoke.timeout = Some(parse_timeout(&value)?),
+                "timeout" => timeout = Some(value),
                 "arg" => invoke.args.push(parse_argument(value)?),
                 "env" => invoke.args.push(parse_env_variable(value)?),
                 "policy" => invoke.policy = Some(faasm_deploy::parse_policy(&value)?),
@@ -101,6 +102,8 @@ impl InvocationRequest {
         }
         invoke.scheduling = scheduling.resolve(holders_of);
         invoke.job = job.into_spec(&invoke)?;
+        let parse = if invoke.job.is_some() { parse_job_timeout } else { parse_timeout };
+        invoke.timeout = timeout.as_deref().map(parse).transpose()?;
         invoke.actor = actor.into_target(&invoke)?;
         if stream && (detached || invoke.idempotency.is_some()) {
             let reason = "cannot be combined with async or an Idempotency-Key; follow the call's log \
@@ -321,10 +324,18 @@ pub fn parse_user_filter(query: Option<&str>) -> Result<Option<Name>, ApiError> 
 }
 
 pub fn parse_timeout(value: &str) -> Result<Duration, ApiError> {
+    parse_timeout_up_to(value, MAX_DEADLINE, "24h")
+}
+
+pub fn parse_job_timeout(value: &str) -> Result<Duration, ApiError> {
+    parse_timeout_up_to(value, MAX_JOB_DEADLINE, "365d")
+}
+
+fn parse_timeout_up_to(value: &str, max: Duration, max_text: &str) -> Result<Duration, ApiError> {
     let timeout =
         parse_duration(value).map_err(|reason| query::invalid_parameter("timeout", reason))?;
-    if timeout.is_zero() || timeout > MAX_DEADLINE {
-        let reason = format!("must be between 1ms and {}h", MAX_DEADLINE.as_secs() / 3600);
+    if timeout.is_zero() || timeout > max {
+        let reason = format!("must be between 1ms and {max_text}");
         return Err(query::invalid_parameter("timeout", reason));
     }
     Ok(timeout)

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use faasm_api::calls::{CallView, SummaryView};
 use faasm_api::times::format_timestamp;
-use faasm_calls::MAX_DEADLINE;
+use faasm_calls::MAX_JOB_DEADLINE;
 use faasm_types::id::FunctionKey;
 use faasm_wire::calls::endpoint::is_server_error;
 use serde_json::json;
@@ -180,7 +180,7 @@ impl FunctionLogs {
     }
 
     fn stream_call(&self, call: &str) -> CliResult<bool> {
-        if let Some(log) = or_warn(call, self.client.follow_log(call, MAX_DEADLINE))
+        if let Some(log) = or_warn(call, self.client.follow_log(call, MAX_JOB_DEADLINE))
             && !self.print_lines(call, BufReader::new(log))?
         {
             return Ok(false);

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use faasm_api::call_details::ChildrenView;
 use faasm_api::calls::{CallView, CallsView, HttpView, LIVE_CURSOR, SummaryView};
-use faasm_calls::MAX_DEADLINE;
+use faasm_calls::MAX_JOB_DEADLINE;
 use faasm_config::units::parse_duration;
 use faasm_types::errno::Errno;
 use faasm_types::id::{CallId, IdError};
@@ -220,7 +220,7 @@ pub fn logs(globals: &GlobalArgs, args: &LogsArgs) -> CliResult<()> {
     }
     let call = args.call.id(&client)?;
     if args.follow {
-        let log = client.follow_log(&call, MAX_DEADLINE + TIMEOUT_MARGIN)?;
+        let log = client.follow_log(&call, MAX_JOB_DEADLINE + TIMEOUT_MARGIN)?;
         let mut waiting = Some(follow::show_progress(&client, &call));
         let end = follow::print(log, |chunk| {
             drop(waiting.take());

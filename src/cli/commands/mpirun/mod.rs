@@ -74,7 +74,7 @@ use crate::commands::inspect::recording::{OnInterrupt, ProfileFlag};
 use crate::commands::inspect::stack;
 use crate::exit::{CliError, CliResult, file_error};
 use crate::function::flags::thread_count_parser;
-use crate::input::values::timeout;
+use crate::input::values::job_timeout;
 use crate::{GlobalArgs, out};
 
 /// The exit code with which the SDK's `mpirun` rejects its list of programs.
@@ -111,8 +111,8 @@ pub struct MpirunArgs {
     /// Prefix each line of output with its rank.
     #[arg(long)]
     tag_output: bool,
-    /// Time limit for the job, including the wait for capacity [default: one day].
-    #[arg(long, value_name = "TIME", value_parser = timeout)]
+    /// Time limit for the job, including the wait for capacity; at most 365d [default: one day].
+    #[arg(long, value_name = "TIME", value_parser = job_timeout)]
     timeout: Option<Duration>,
     /// Print where each rank was if the job fails or is cancelled. A timeout always does.
     #[arg(long)]
@@ -121,7 +121,7 @@ pub struct MpirunArgs {
     profile: ProfileFlag,
     /// Save the job at this interval, so that it continues after the loss of a node. Implies
     /// --checkpoint.
-    #[arg(long, value_name = "TIME", value_parser = timeout)]
+    #[arg(long, value_name = "TIME", value_parser = job_timeout)]
     checkpoint_every: Option<Duration>,
     /// Allow the job to be suspended, and to move when a node drains.
     #[arg(long)]
@@ -226,7 +226,7 @@ impl MpirunArgs {
     }
 
     fn time_limit(&self) -> Duration {
-        self.timeout.unwrap_or(MAX_DEADLINE).min(MAX_DEADLINE)
+        self.timeout.unwrap_or(MAX_DEADLINE)
     }
 
     /// Returns the program and its arguments.

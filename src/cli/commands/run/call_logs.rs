@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use faasm_api::calls::CallView;
-use faasm_calls::MAX_DEADLINE;
+use faasm_calls::MAX_JOB_DEADLINE;
 use faasm_types::id::FunctionKey;
 
 use crate::client::{CallQuery, ClusterClient, RESPONSE_TIMEOUT};
@@ -121,7 +121,7 @@ fn show(client: &ClusterClient, call: &str) {
 
 /// Prints a call's log until it ends, and returns the call's record.
 fn print_log(client: &ClusterClient, call: &str, tag: &str) -> CliResult<CallView> {
-    let mut log = BufReader::new(client.follow_log(call, MAX_DEADLINE)?);
+    let mut log = BufReader::new(client.follow_log(call, MAX_JOB_DEADLINE)?);
     let mut line = Vec::new();
     while matches!(log.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut line), Ok(1..)) {
         out::note(format_args!("{tag} {}", String::from_utf8_lossy(&line).trim_end()));
