@@ -45,7 +45,7 @@ struct ImagePages {
     part: ImagePart,
 }
 
-/// What the next image is compared with. It is not stored, so an attempt's first image is complete.
+/// What the next image is compared with. It is not stored, but is rebuilt while an image is restored.
 #[derive(Default)]
 pub struct ImageBaseline {
     sections: Vec<Vec<HashedSegment>>,
@@ -57,6 +57,22 @@ struct HashedSegment {
     /// The hash of each page without the delta, and with it.
     base: Arc<[u128]>,
     current: Arc<[u128]>,
+}
+
+/// A segment that was read back.
+pub struct RestoredSegment {
+    pub bytes: Bytes,
+    hashed: HashedSegment,
+}
+
+impl ImageBaseline {
+    /// Adds the next segment of a section, which must be read in order and from its start.
+    pub fn add(&mut self, section: usize, segment: &RestoredSegment) {
+        if self.sections.len() <= section {
+            self.sections.resize_with(section + 1, Vec::new);
+        }
+        self.sections[section].push(segment.hashed.clone());
+    }
 }
 
 /// A part and its stored bytes.
@@ -94,7 +110,7 @@ impl ImageEncoder {
         let old = self.previous.sections.get(section);
         let old = old.and_then(|old| old.get(self.next.sections[section].len()));
         let old = old.filter(|old| old.stored.len == len).cloned();
-        let current: Arc<[u128]> = bytes.chunks(PAGE_BYTES).map(hash_page).collect();
+        let current = hash_pages(bytes);
         let pages = 0..current.len();
         let used: Vec<_> = pages.clone().filter(|page| current[*page] != ZERO_PAGE).collect();
         let is_changed = |at: &usize| old.as_ref().is_none_or(|old| old.base[*at] != current[*at]);
@@ -155,6 +171,10 @@ impl ImageEncoder {
 /// Stands for the hash of a page of zeros.
 const ZERO_PAGE: u128 = 0;
 
+fn hash_pages(bytes: &[u8]) -> Arc<[u128]> {
+    bytes.chunks(PAGE_BYTES).map(hash_page).collect()
+}
+
 /// The hash is not cryptographic: a program that constructs a collision damages only its own image.
 fn hash_page(page: &[u8]) -> u128 {
     static ZEROS: [u8; PAGE_BYTES] = [0; _];
@@ -199,7 +219,17 @@ impl ImageSegment {
     }
 
     /// Builds the segment from the decoded contents of its [`parts`](Self::parts).
-    pub fn assemble(&self, contents: &[Bytes]) -> Result<Bytes, JobStoreError> {
+    pub fn restore(self, contents: &[Bytes]) -> Result<RestoredSegment, JobStoreError> {
+        let bytes = self.assemble(contents)?;
+        let current = hash_pages(&bytes);
+        let base = match self.delta {
+            None => current.clone(),
+            Some(_) => hash_pages(&Self { delta: None, ..self }.assemble(contents)?),
+        };
+        Ok(RestoredSegment { bytes, hashed: HashedSegment { stored: self, base, current } })
+    }
+
+    fn assemble(&self, contents: &[Bytes]) -> Result<Bytes, JobStoreError> {
         let mut bytes = vec![0; self.len as usize];
         for (pages, content) in self.base.iter().chain(&self.delta).zip(contents) {
             let mut rest = &content[..];

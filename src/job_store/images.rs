@@ -14,7 +14,8 @@ use futures_util::{StreamExt, TryStreamExt};
 
 use crate::error::JobStoreError;
 use crate::format::{
-    EncodedPart, ImageBaseline, ImageEncoder, ImageIndex, ImageSegment, SEGMENT_BYTES, decode_part,
+    EncodedPart, ImageBaseline, ImageEncoder, ImageIndex, ImageSegment, RestoredSegment,
+    SEGMENT_BYTES, decode_part,
 };
 use crate::values::StoredJob;
 
@@ -112,7 +113,7 @@ impl JobImages {
         &self,
         index: &ImageIndex,
         section: usize,
-    ) -> Result<BoxStream<'static, Result<Bytes, JobStoreError>>, JobStoreError> {
+    ) -> Result<BoxStream<'static, Result<RestoredSegment, JobStoreError>>, JobStoreError> {
         let (images, segments) = (self.clone(), index.section(section)?.to_vec());
         let reads = stream::iter(segments).map(move |it| images.clone().read_segment(it));
         Ok(reads.buffered(CONCURRENT_PARTS).boxed())
@@ -122,17 +123,17 @@ impl JobImages {
     pub async fn bytes(&self, index: &ImageIndex, section: usize) -> Result<Bytes, JobStoreError> {
         let (mut segments, mut bytes) = (self.segments(index, section)?, Vec::new());
         while let Some(segment) = segments.try_next().await? {
-            bytes.extend_from_slice(&segment);
+            bytes.extend_from_slice(&segment.bytes);
         }
         Ok(bytes.into())
     }
 
-    async fn read_segment(self, segment: ImageSegment) -> Result<Bytes, JobStoreError> {
+    async fn read_segment(self, segment: ImageSegment) -> Result<RestoredSegment, JobStoreError> {
         let mut contents = Vec::new();
         for part in segment.parts() {
             contents.push(self.read_part(part).await?);
         }
-        self.blocking(move || segment.assemble(&contents)).await?
+        self.blocking(move || segment.restore(&contents)).await?
     }
 
     async fn read_part(&self, part: ImagePart) -> Result<Bytes, JobStoreError> {

@@ -29,7 +29,7 @@ mod tests;
 mod values;
 
 pub use error::JobStoreError;
-pub use format::{ImageBaseline, ImageEncoder, ImageIndex, SEGMENT_BYTES};
+pub use format::{ImageBaseline, ImageEncoder, ImageIndex, RestoredSegment, SEGMENT_BYTES};
 pub use header::{AttemptEnd, JobHeader};
 pub use images::{ImageSection, JobImages, StagedImage, byte_section};
 pub use store::JobStore;

@@ -11,6 +11,7 @@ use faasm_util::budget::ByteBudget;
 use faasm_wire::function::FunctionEntry;
 use faasm_wire::jobs::checkpoints::{CheckpointId, ImagePart};
 use faasm_wire::state::WriteCondition;
+use futures_util::TryStreamExt;
 
 use crate::*;
 
@@ -47,6 +48,17 @@ impl ImageSeries {
         saved
     }
 
+    /// Replaces the baseline with that of a restored image, as a restart does.
+    async fn restart_from(&mut self, index: ImagePart) {
+        let index = self.images.index(index).await.unwrap();
+        let mut segments = self.images.segments(&index, 0).unwrap();
+        let mut baseline = ImageBaseline::default();
+        while let Some(segment) = segments.try_next().await.unwrap() {
+            baseline.add(0, &segment);
+        }
+        self.baseline = Arc::new(baseline);
+    }
+
     async fn load(&self, index: ImagePart) -> Result<Bytes, JobStoreError> {
         self.images.bytes(&self.images.index(index).await?, 0).await
     }
@@ -61,6 +73,21 @@ async fn an_image_writes_only_the_pages_that_changed_even_if_they_are_scattered(
     memory[..4 * SEGMENT_BYTES].iter_mut().step_by(20 << 12).for_each(|byte| *byte = 2);
     assert_eq!(series.save(&memory).await.1 >> 12, 52);
     assert_eq!(series.save(&memory).await.1 >> 12, 0);
+}
+
+#[tokio::test]
+async fn an_image_after_a_restart_reuses_the_bases_and_deltas_of_the_restored_one() {
+    let (mut series, mut memory) = (ImageSeries::new(None), vec![1; 2 * SEGMENT_BYTES]);
+    memory.resize(3 * SEGMENT_BYTES, 0);
+    series.save(&memory).await;
+    memory[0] = 2;
+    let (index, _) = series.save(&memory).await;
+    series.restart_from(index).await;
+    let (index, unchanged) = series.save(&memory).await;
+    assert_eq!(unchanged >> 12, 0);
+    series.restart_from(index).await;
+    memory[5 << 12] = 3;
+    assert_eq!(series.save(&memory).await.1 >> 12, 2, "the new delta should include the old one");
 }
 
 #[tokio::test]

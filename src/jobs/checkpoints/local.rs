@@ -24,7 +24,7 @@ use futures_util::future::{BoxFuture, RemoteHandle, try_join_all};
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 
-use super::rank_image::{self, RankImageSource};
+use super::rank_image::{self, RankImageSource, RestoredBaseline};
 use crate::{Jobs, LocalRank};
 
 /// The images of one job that a node copies at once, and that it uploads at once.
@@ -57,6 +57,7 @@ struct PausableRank {
     call: Arc<LocalRank>,
     pause: Arc<RankPause>,
     control: Arc<CallControl>,
+    restored: RestoredBaseline,
 }
 
 /// Dropping it cancels the task.
@@ -93,7 +94,9 @@ impl Jobs {
         let (launcher, rank, user) = (call.launcher, assignment.rank, &task.call.key.user);
         let source =
             RankImageSource { jobs: self.clone(), launcher, user: user.clone(), world, rank };
-        let pause = RankPause::new((start == RankStart::Restored).then(|| source.into_image()));
+        let restored = RestoredBaseline::default();
+        let image = (start == RankStart::Restored).then(|| source.into_image(restored.clone()));
+        let pause = RankPause::new(image);
         let new = || LocalAttempt {
             launcher,
             user: self.calls.accounts.user(user),
@@ -106,7 +109,10 @@ impl Jobs {
         let (call, control) = (call.clone(), task.control.clone());
         let mut attempts = self.attempts.lock();
         let attempt = attempts.by_world.entry(world).or_insert_with(|| Arc::new(new().into()));
-        attempt.lock().ranks.insert(rank, PausableRank { call, pause: pause.clone(), control });
+        attempt
+            .lock()
+            .ranks
+            .insert(rank, PausableRank { call, pause: pause.clone(), control, restored });
         pause
     }
 
@@ -235,6 +241,11 @@ impl LocalAttempt {
             }
             RoundStage::Failed(error) => return CheckpointReply::Failed(error.clone()),
             _ => return CheckpointReply::Pending,
+        }
+        for (number, rank) in &self.ranks {
+            if let Some((of, baseline)) = rank.restored.lock().take() {
+                self.baselines.insert((of, *number), Arc::new(baseline));
+            }
         }
         self.baselines.retain(|(of, _), _| Some(*of) == order.committed);
         let ranks = self.ranks.iter().map(|(number, rank)| {

@@ -5,13 +5,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use faasm_instance::checkpoint::{MEMORY_CHUNK, RankImage, SavedRank};
-use faasm_job_store::{ImageIndex, ImageSection, JobImages, SEGMENT_BYTES, byte_section};
+use faasm_job_store::{
+    ImageBaseline, ImageIndex, ImageSection, JobImages, SEGMENT_BYTES, byte_section,
+};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{Name, NodeId};
 use faasm_util::clock;
-use faasm_wire::jobs::checkpoints::{CheckpointError, CheckpointReply, CheckpointRequest};
+use faasm_wire::jobs::checkpoints::{
+    CheckpointError, CheckpointId, CheckpointReply, CheckpointRequest,
+};
 use faasm_wire::mpi::WorldId;
 use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
+use parking_lot::Mutex;
 
 use crate::Jobs;
 
@@ -33,6 +38,10 @@ pub fn sections(saved: SavedRank) -> Vec<ImageSection> {
     vec![byte_section(saved.state), Box::new(chunks)]
 }
 
+/// The checkpoint from which a rank was restored, and the baseline of its memory. It is filled during
+/// the restore, so that the next image holds only the changes.
+pub type RestoredBaseline = Arc<Mutex<Option<(CheckpointId, ImageBaseline)>>>;
+
 /// Where a rank that restarts finds its image.
 pub struct RankImageSource {
     pub jobs: Arc<Jobs>,
@@ -44,17 +53,24 @@ pub struct RankImageSource {
 
 impl RankImageSource {
     /// Nothing is read until the rank's instance polls the result.
-    pub fn into_image(self) -> RankImage {
+    pub fn into_image(self, restored: RestoredBaseline) -> RankImage {
         let for_state = self.open().boxed().shared();
         let for_memory = for_state.clone();
         let state = async move {
-            let (images, index) = for_state.await?;
+            let (images, index, _) = for_state.await?;
             Ok(images.bytes(&index, STATE_SECTION).await?)
         };
         let memory = async move {
-            let (images, index) = for_memory.await?;
+            let (images, index, checkpoint) = for_memory.await?;
             let chunks = images.segments(&index, MEMORY_SECTION)?.zip(stream::iter(0..));
-            Ok::<_, CallError>(chunks.map(|(bytes, chunk)| Ok((chunk, bytes?))))
+            Ok::<_, CallError>(chunks.map(move |(segment, chunk)| {
+                let segment = segment?;
+                let mut restored = restored.lock();
+                let (_, baseline) =
+                    restored.get_or_insert_with(|| (checkpoint, ImageBaseline::default()));
+                baseline.add(MEMORY_SECTION, &segment);
+                Ok((chunk, segment.bytes))
+            }))
         };
         let is_used = |(_, bytes): &(u32, Bytes)| std::future::ready(!bytes.is_empty());
         let memory = memory.try_flatten_stream().try_filter(is_used);
@@ -64,17 +80,17 @@ impl RankImageSource {
         }
     }
 
-    async fn open(self) -> Result<(JobImages, ImageIndex), CallError> {
+    async fn open(self) -> Result<(JobImages, ImageIndex, CheckpointId), CallError> {
         let Self { jobs, launcher, user, world: WorldId { world: call, attempt }, rank } = self;
         let deadline = clock::now() + OPEN_TIMEOUT;
         while clock::now() < deadline {
             let request = CheckpointRequest::Open { attempt, rank };
             let reply = jobs.checkpoint_request(launcher, call, request).await;
-            if let CheckpointReply::Opened(key, index) = reply {
+            if let CheckpointReply::Opened(key, part) = reply {
                 let images =
                     JobImages { job: jobs.services()?.store.job(user.as_str(), call), key };
-                let index = images.index(index).await?;
-                return Ok((images, index));
+                let index = images.index(part).await?;
+                return Ok((images, index, part.checkpoint));
             }
             tokio::time::sleep(OPEN_RETRY_DELAY).await;
         }
