@@ -47,6 +47,9 @@ pub struct CheckpointView {
     pub written_bytes: u64,
     /// The length of the job's log.
     pub log_offset: u64,
+    /// Whether the log has all the output so far, so that a restart repeats everything after it.
+    #[serde(default)]
+    pub log_complete: bool,
     /// The offset from which stdin has to be sent again after a restart.
     pub stdin_offset: u64,
     /// Whether it includes the end of stdin.
@@ -94,6 +97,7 @@ impl From<CheckpointSummary> for CheckpointView {
             bytes: summary.bytes,
             written_bytes: summary.written_bytes,
             log_offset: summary.log_offset,
+            log_complete: summary.log_complete,
             stdin_offset: summary.stdin_offset,
             stdin_closed: summary.stdin_closed,
         }

@@ -202,7 +202,7 @@ struct OutputBuffers {
 pub struct SavedJobOutput {
     partial: Vec<(u32, Vec<u8>)>,
     open: Option<OpenLine>,
-    is_log_full: bool,
+    pub is_log_full: bool,
     /// The bytes beyond the log that no follower had read.
     dropped: u64,
 }

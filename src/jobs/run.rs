@@ -59,7 +59,7 @@ pub struct JobRun {
 #[derive(Archive, Serialize, Deserialize)]
 pub(super) struct SavedJobRun {
     pub stdin: SavedJobStdin,
-    output: SavedJobOutput,
+    pub output: SavedJobOutput,
 }
 
 #[derive(Default)]

@@ -6,3 +6,4 @@ mod escapes;
 pub mod hint;
 pub mod out;
 pub mod progress;
+pub mod rewind;

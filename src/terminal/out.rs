@@ -8,6 +8,7 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -16,6 +17,8 @@ use super::{colour, hint, progress};
 
 static STDOUT_FILTER: LazyLock<Mutex<EscapeFilter>> = LazyLock::new(Mutex::default);
 static STDERR_FILTER: LazyLock<Mutex<EscapeFilter>> = LazyLock::new(Mutex::default);
+/// If stderr is a file, this changes only while that is locked.
+static STDERR_BYTES: AtomicU64 = AtomicU64::new(0);
 
 #[derive(Debug, thiserror::Error)]
 #[error("failed to write to stdout: {0}")]
@@ -73,7 +76,15 @@ pub fn end_line() {
 
 /// Writes bytes to stderr and ignores errors, which must not fail a command that has taken effect.
 pub fn stderr(bytes: &[u8]) {
+    // Progress bars take their own lock first, and appear only on a terminal.
+    let _locked = (!io::stderr().is_terminal()).then(|| io::stderr().lock());
     let _gone = write(io::stderr(), &STDERR_FILTER, bytes);
+    STDERR_BYTES.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+}
+
+/// The number of bytes that were passed to [`stderr`].
+pub(crate) fn stderr_bytes() -> u64 {
+    STDERR_BYTES.load(Ordering::Relaxed)
 }
 
 /// Resets any colour or incomplete escape sequence that a guest left on the terminal.

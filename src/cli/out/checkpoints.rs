@@ -15,8 +15,14 @@ fn age(checkpoint: &CheckpointView, now_ms: u64) -> String {
     millis(now_ms.saturating_sub(checkpoint.taken_ms))
 }
 
-/// The messages for the client of a job about the events after `seen_ms`.
-pub fn notices(call: &str, history: &CheckpointsView, seen_ms: Option<u64>) -> Vec<String> {
+/// The messages for the client of a job about the events after `seen_ms`. `repeats_output` is false if
+/// the client has taken back what the job printed after its checkpoint.
+pub fn notices(
+    call: &str,
+    history: &CheckpointsView,
+    seen_ms: Option<u64>,
+    repeats_output: bool,
+) -> Vec<String> {
     let notice = |event: &CheckpointEventView| match event.kind.as_str() {
         "skipped" => {
             let last = match history.last {
@@ -30,7 +36,8 @@ pub fn notices(call: &str, history: &CheckpointsView, seen_ms: Option<u64>) -> V
             "faasm: job suspended; waiting for `faasm resume {call}` (Ctrl-C leaves it suspended)"
         )),
         "restarted" => {
-            let repeats = if event.planned { "" } else { "; output since then is repeated" };
+            let is_repeated = repeats_output && !event.planned;
+            let repeats = if is_repeated { "; output since then is repeated" } else { "" };
             Some(format!("faasm: job restarted {}{repeats}", describe_restart(event)))
         }
         _ => None,
@@ -108,6 +115,6 @@ mod tests {
              n2 was lost; output since then is repeated",
         ];
         let history = CheckpointsView { last, events, ..Default::default() };
-        assert_eq!(notices("ab", &history, Some(500)), expected);
+        assert_eq!(notices("ab", &history, Some(500), true), expected);
     }
 }

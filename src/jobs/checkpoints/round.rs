@@ -158,6 +158,7 @@ impl CheckpointRound<'_, '_> {
             bytes: 0,
             written_bytes: 0,
             log_offset: log.len() as u64,
+            log_complete: !run.output.is_log_full,
             stdin_offset: run.stdin.end(),
             stdin_closed: run.stdin.is_closed,
         };

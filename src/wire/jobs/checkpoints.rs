@@ -184,6 +184,8 @@ pub struct CheckpointSummary {
     pub written_bytes: u64,
     /// The length of the job's log.
     pub log_offset: u64,
+    /// Whether the log has all the output so far. Version 0.4 omits this.
+    pub log_complete: bool,
     /// After a restart, the client must send its stdin again from this offset.
     pub stdin_offset: u64,
     /// Whether it includes the end of stdin.

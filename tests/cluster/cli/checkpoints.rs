@@ -198,8 +198,8 @@ fn mpirun_follows_a_rollback_after_the_loss_of_the_launcher() {
     client.run_step('c');
     wait_for("the local file in the new attempt", LIMIT, is_uploaded);
     client.finish();
-    assert!(client.read(".out").starts_with("step a\nstep b\nstep b\n"), "{}", client.printed());
-    assert!(client.read(".err").contains("output since then is repeated"), "{}", client.printed());
+    assert_eq!(client.read(".out"), "step a\nstep b\nstep c\n", "{}", client.printed());
+    assert!(!client.read(".err").contains("output since then is repeated"), "{}", client.printed());
     assert_eq!([client.read("out/log-0"), client.read("out/log-1")], ["abc", "abc"]);
     assert_eq!(cluster.request(2, &format!("DELETE /v1/calls/{call}/files"), b"").status, 200);
     assert_eq!(cluster.run_ok(&["logs", &call]).trim(), "step a\nstep b\nstep c");

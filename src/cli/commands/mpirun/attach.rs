@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use faasm_api::calls::CallView;
 use faasm_api::checkpoints::CheckpointsView;
 use faasm_terminal::progress::Progress;
+use faasm_terminal::rewind::RewindableStdout;
 use tokio::sync::watch;
 
 use crate::client::follow::{self, PrintOutcome};
@@ -34,6 +35,10 @@ pub struct JobAttachment<'a> {
     call: &'a str,
     history: watch::Sender<CheckpointsView>,
     position: JobLogPosition,
+    /// Set if stdout is a regular file.
+    file: Option<RewindableStdout>,
+    /// Whether stdout still has what the job printed between its checkpoint and its latest restart.
+    repeats_output: bool,
     /// The time of the latest event that was reported.
     seen_ms: Option<u64>,
     /// Shown until there is output.
@@ -55,8 +60,18 @@ impl<'a> JobAttachment<'a> {
         let position = JobLogPosition { attempt: known.attempt.unwrap_or(0), offset };
         let waiting = Some(follow::show_progress(client, call));
         let seen_ms = known.events.last().map(|event| event.at_ms);
-        let (delayed_after, has_lazy_inputs) = (None, false);
-        Self { client, call, history, position, seen_ms, waiting, delayed_after, has_lazy_inputs }
+        Self {
+            client,
+            call,
+            history,
+            position,
+            file: RewindableStdout::open(offset),
+            repeats_output: true,
+            seen_ms,
+            waiting,
+            delayed_after: None,
+            has_lazy_inputs: false,
+        }
     }
 
     /// Such a job needs this process until its first checkpoint. If stdout is closed earlier, the
@@ -98,31 +113,63 @@ impl<'a> JobAttachment<'a> {
         }
     }
 
+    fn fetch_record(&self) -> CliResult<CallView> {
+        self.client.await_call(self.call, Duration::ZERO, REQUEST_TIMEOUT)
+    }
+
     /// Fetches the record, and reports its new events.
     fn poll(&mut self) -> CliResult<CallView> {
-        let record = self.client.await_call(self.call, Duration::ZERO, REQUEST_TIMEOUT)?;
-        if let Some(history) = &record.checkpoints {
-            checkpoints::notices(self.call, history, self.seen_ms).into_iter().for_each(out::note);
-            self.seen_ms = self.seen_ms.max(history.events.last().map(|event| event.at_ms));
-            self.history.send_replace(history.clone());
-            if let Some(job) = &record.job
-                && record.phase == "queued"
-                && job.note.starts_with("waiting ")
-                && self.delayed_after < history.attempt
-            {
-                self.delayed_after = history.attempt;
-                out::note(format_args!("faasm: the job cannot restart yet: {}", job.note));
-            }
-        }
+        let record = self.fetch_record()?;
+        self.report(&record);
         Ok(record)
+    }
+
+    fn report(&mut self, record: &CallView) {
+        let Some(history) = &record.checkpoints else { return };
+        // The notice of a restart follows the truncation of the file, which may also be stderr.
+        if self.file.is_none() || history.attempt <= Some(self.position.attempt) {
+            let notices =
+                checkpoints::notices(self.call, history, self.seen_ms, self.repeats_output);
+            notices.into_iter().for_each(out::note);
+            self.seen_ms = self.seen_ms.max(history.events.last().map(|event| event.at_ms));
+        }
+        self.history.send_replace(history.clone());
+        if let Some(job) = &record.job
+            && record.phase == "queued"
+            && job.note.starts_with("waiting ")
+            && self.delayed_after < history.attempt
+        {
+            self.delayed_after = history.attempt;
+            out::note(format_args!("faasm: the job cannot restart yet: {}", job.note));
+        }
+    }
+
+    /// Moves to the log of a new attempt. The notice comes before the lines that are printed again.
+    fn on_restart(&mut self, start: JobLogPosition) -> CliResult<()> {
+        let record = self.fetch_record()?;
+        if let (Some(file), Some(history)) = (&mut self.file, &record.checkpoints) {
+            let rewound = file.rewind(start.offset, prints_again_from(history, start.offset));
+            let failed = |error| CliError::local(format!("failed to truncate stdout: {error}"));
+            self.repeats_output = !rewound.map_err(failed)?;
+        }
+        self.position = start;
+        self.report(&record);
+        Ok(())
+    }
+
+    /// Returns `false` if the reader of stdout is gone.
+    fn write(&mut self, chunk: &[u8]) -> CliResult<bool> {
+        match &mut self.file {
+            Some(file) => Ok(file.write(chunk).map(|()| true)?),
+            None => out::try_write(chunk),
+        }
     }
 
     /// Prints one response with a part of the log.
     fn print_log(&mut self) -> CliResult<PrintOutcome> {
         let (start, body) = self.client.follow_job(self.call, self.position, REQUEST_TIMEOUT)?;
         if start.attempt != self.position.attempt {
-            // The notice of a restart comes before the lines that are repeated.
-            self.poll()?;
+            self.on_restart(start)?;
         }
         self.position = start;
         let (chunks, mut polled) = (follow::read_ahead(body), Instant::now());
@@ -132,7 +179,7 @@ impl<'a> JobAttachment<'a> {
                 Ok(Ok(chunk)) => {
                     self.waiting = None;
                     let is_needed = self.has_lazy_inputs && self.history.borrow().last.is_none();
-                    if !out::try_write(&chunk)? && !is_needed {
+                    if !self.write(&chunk)? && !is_needed {
                         return Ok(PrintOutcome::StdoutClosed);
                     }
                     self.position.offset += chunk.len() as u64;
@@ -148,6 +195,14 @@ impl<'a> JobAttachment<'a> {
             }
         }
     }
+}
+
+/// Whether a job whose log has rolled back to `offset` prints everything after that again. It does not
+/// if its checkpoint was taken when the log was full.
+fn prints_again_from(history: &CheckpointsView, offset: u64) -> bool {
+    let restarts = history.events.iter().filter(|event| event.kind == "restarted");
+    let mut checkpoints = restarts.filter_map(|event| event.checkpoint);
+    checkpoints.all(|it| it.log_complete || it.log_offset != offset)
 }
 
 /// Repeats a request for up to `limit`, while the cluster is unreachable or unavailable.
