@@ -203,7 +203,11 @@ impl Functions {
 
     /// Downloads and compiles a module ahead of its first call, and records its artifact.
     pub async fn precompile(&self, wasm: BlobHash) -> Result<(), ModuleError> {
-        self.inner.runner.modules.load(wasm, None).await?;
+        let modules = &self.inner.runner.modules;
+        match modules.cached(&wasm) {
+            Some(module) => modules.publish(wasm, module).await?,
+            None => drop(modules.load(wasm, None).await?),
+        }
         self.wait_for_artifact(&wasm).await;
         Ok(())
     }
@@ -293,6 +297,11 @@ pub trait ModuleSource: Send + Sync + 'static {
     fn recorded_artifact(&self, wasm: &BlobHash, engine: u64) -> Option<BlobHash>;
     /// Stores an artifact and records its hash through Raft, in the background.
     fn record_artifact(self: Arc<Self>, wasm: BlobHash, engine: u64, artifact: bytes::Bytes);
+    /// Completes when this node knows of the artifacts that any node has recorded, or after a short
+    /// time if it cannot find out.
+    fn catch_up(&self) -> futures_util::future::BoxFuture<'static, ()> {
+        Box::pin(std::future::ready(()))
+    }
     /// Completes when `record_artifact` is no longer working on a module. The wait is bounded.
     fn wait_recorded(&self, _wasm: &BlobHash) -> futures_util::future::BoxFuture<'static, ()> {
         Box::pin(std::future::ready(()))

@@ -314,6 +314,10 @@ impl ModuleLoader {
     }
 
     async fn fetch(self: &Arc<Self>, wasm: BlobHash, bytes: Option<Bytes>) -> LoadedModule {
+        // The launcher of a job records its module's artifact just before the ranks start.
+        if bytes.is_none() && self.source.recorded_artifact(&wasm, self.fingerprint).is_none() {
+            self.source.catch_up().await;
+        }
         if let Some(ready) = self.load_trusted(wasm).await {
             return Ok(ready);
         }

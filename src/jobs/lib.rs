@@ -54,7 +54,7 @@ use faasm_wire::protocol::PROTOCOL_0_5;
 use parking_lot::Mutex;
 
 pub use checkpoints::CheckpointServices;
-use checkpoints::LocalAttempts;
+use checkpoints::{LocalAttempts, RecentModules};
 use gang::GangReservation;
 use launch::{FinishedRanks, JobLauncher};
 use plan::HostCapacity;
@@ -76,6 +76,7 @@ pub struct Jobs {
     /// `None` in simulations.
     services: Option<CheckpointServices>,
     attempts: Mutex<LocalAttempts>,
+    recent_modules: Mutex<RecentModules>,
     queue: Arc<JobQueue>,
     launched: Mutex<HashMap<CallId, Arc<JobRun>>>,
     reservations: Mutex<Reservations>,
@@ -97,6 +98,7 @@ impl Jobs {
             worlds,
             services,
             attempts,
+            recent_modules: Mutex::default(),
             queue,
             launched,
             reservations,
@@ -242,6 +244,7 @@ impl Jobs {
         unflushed.iter().filter_map(Weak::upgrade).for_each(|rank| _ = rank.flush());
         self.announce_departure();
         self.reservations.lock().trim(clock::now());
+        self.trim_recent_modules(clock::now());
     }
 
     /// Releases the reservations of a node whose connection has closed.

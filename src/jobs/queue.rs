@@ -1,5 +1,5 @@
 //! The jobs on this node that wait for capacity. Each user's jobs start in FIFO order, and users do
-//! not wait for each other. Bounded per user and per node. Pure.
+//! not wait for each other. Nor does any job wait for one that is compiling. Bounded per user and per node. Pure.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -12,7 +12,13 @@ pub const MAX_JOBS_PER_NODE: usize = 1024;
 
 #[derive(Debug, Default)]
 pub struct JobQueue {
-    waiting: Mutex<HashMap<Name, VecDeque<CallId>>>,
+    waiting: Mutex<HashMap<Name, VecDeque<QueuedJob>>>,
+}
+
+#[derive(Debug)]
+struct QueuedJob {
+    call: CallId,
+    is_ready: bool,
 }
 
 /// A job's entry in the queue. Removed when dropped.
@@ -32,21 +38,25 @@ impl JobQueue {
         if total >= MAX_JOBS_PER_NODE || of_user >= MAX_JOBS_PER_USER {
             return None;
         }
-        waiting.entry(user.clone()).or_default().push_back(job);
+        waiting.entry(user.clone()).or_default().push_back(QueuedJob { call: job, is_ready: true });
         Some(JobQueueEntry { queue: Arc::downgrade(self), user: user.clone(), job })
     }
 
     fn jobs_ahead(&self, user: &Name, job: CallId) -> usize {
         let waiting = self.waiting.lock();
-        let position = waiting.get(user).and_then(|queue| queue.iter().position(|at| *at == job));
-        position.expect("a job is queued until its entry is dropped")
+        let queue = waiting.get(user).expect("a job is queued until its entry is dropped");
+        queue
+            .iter()
+            .take_while(|queued| queued.call != job)
+            .filter(|queued| queued.is_ready)
+            .count()
     }
 
     fn leave(&self, user: &Name, job: CallId) {
         let mut waiting = self.waiting.lock();
         if let Some(queue) = waiting.get_mut(user) {
             // A repeated request with an idempotency key has the same id, and is the later entry.
-            if let Some(last) = queue.iter().rposition(|at| *at == job) {
+            if let Some(last) = queue.iter().rposition(|queued| queued.call == job) {
                 queue.remove(last);
             }
             if queue.is_empty() {
@@ -60,6 +70,15 @@ impl JobQueueEntry {
     /// The number of the user's jobs that are ahead of this one.
     pub fn jobs_ahead(&self) -> usize {
         self.queue.upgrade().map_or(0, |queue| queue.jobs_ahead(&self.user, self.job))
+    }
+
+    /// A job that is not ready keeps its position, but later ones pass it.
+    pub fn set_ready(&self, is_ready: bool) {
+        let Some(queue) = self.queue.upgrade() else { return };
+        let mut waiting = queue.waiting.lock();
+        let mut jobs = waiting.get_mut(&self.user).into_iter().flatten();
+        let queued = jobs.find(|queued| queued.call == self.job);
+        queued.expect("a job is queued until its entry is dropped").is_ready = is_ready;
     }
 }
 
@@ -77,6 +96,16 @@ mod tests {
 
     fn name(text: &str) -> Name {
         Name::new(text).unwrap()
+    }
+
+    #[test]
+    fn a_job_that_is_not_ready_is_passed_but_keeps_its_position() {
+        let queue = Arc::new(JobQueue::default());
+        let [first, second] = [1, 2].map(|job| queue.join(&name("a"), CallId(job)).unwrap());
+        first.set_ready(false);
+        assert_eq!(second.jobs_ahead(), 0);
+        first.set_ready(true);
+        assert_eq!([first.jobs_ahead(), second.jobs_ahead()], [0, 1]);
     }
 
     #[test]

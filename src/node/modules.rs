@@ -24,6 +24,8 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time limit for registering it. Much longer than a leader election, but short enough for an
 /// upload to report a lost quorum promptly.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a node waits for the leader before it compiles a module itself.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct RegistryModules {
     consensus: Consensus,
@@ -104,6 +106,15 @@ impl ModuleSource for RegistryModules {
             self.recording.lock().remove(&wasm);
             drop(in_flight);
         });
+    }
+
+    fn catch_up(&self) -> BoxFuture<'static, ()> {
+        let consensus = self.consensus.clone();
+        Box::pin(async move {
+            if let Err(error) = consensus.read_barrier(Instant::now() + CATCH_UP_TIMEOUT).await {
+                tracing::debug!(%error, "failed to look for a compiled artifact");
+            }
+        })
     }
 
     fn wait_recorded(&self, wasm: &BlobHash) -> BoxFuture<'static, ()> {

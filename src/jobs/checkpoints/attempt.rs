@@ -18,6 +18,7 @@ use faasm_wire::jobs::checkpoints::{
     CheckpointError, CheckpointEventKind, CheckpointId, Departure,
 };
 
+use super::modules::COMPILING_STATUS;
 use super::placement::RankGroups;
 use super::round::CheckpointRound;
 use super::schedule::CheckpointCause;
@@ -150,8 +151,14 @@ impl JobLauncher {
         state: &'a JobCheckpoints,
     ) -> Result<PreparedAttempt<'a>, CallError> {
         let (Self { run, live, .. }, attempt) = (self, self.live.attempt.0);
+        if state.history.lock().attempt.is_none() {
+            run.set_status(COMPILING_STATUS);
+        }
+        run.queue_entry.lock().iter().for_each(|entry| entry.set_ready(false));
         let (mut storage, saved) =
             AttemptStorage::claim(run.jobs.services()?, state, &live.spec, attempt).await?;
+        run.compile(&live.spec, storage.header.module).await?;
+        run.queue_entry.lock().iter().for_each(|entry| entry.set_ready(true));
         run.output.expect_follower();
         let mut saved_files = None;
         if let Some(saved) = saved {

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `attempt` | An attempt on its launcher, from its start to its outcome |
 //! | `storage` | Its header, and the commit of a checkpoint |
+//! | `modules` | The compilation of the job's module |
 //! | `manifest` | The launcher's own image |
 //! | `schedule` | When a checkpoint is due, and why; pure |
 //! | `round` | The steps of one checkpoint |
@@ -20,6 +21,7 @@
 mod attempt;
 mod local;
 mod manifest;
+mod modules;
 mod placement;
 mod rank_image;
 mod round;
@@ -44,6 +46,7 @@ use faasm_wire::protocol::PROTOCOL_0_4;
 
 use crate::Jobs;
 pub(crate) use local::LocalAttempts;
+pub(crate) use modules::RecentModules;
 pub(crate) use placement::RankGroups;
 pub(crate) use state::JobCheckpoints;
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 use faasm_blobs::BlobError;
 use faasm_calls::spec::CallSpec;
 use faasm_cipher::CipherKey;
-use faasm_instance::ModuleError;
 use faasm_job_store::{ImageBaseline, JobHeader, JobImages, JobStoreError, StoredJob};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::FunctionKey;
@@ -18,6 +17,7 @@ use faasm_wire::jobs::checkpoints::{
 
 use super::CheckpointServices;
 use super::manifest::LauncherImage;
+use super::modules::module_error;
 use super::placement::RankGroups;
 use super::state::JobCheckpoints;
 
@@ -62,11 +62,7 @@ impl CheckpointServices {
         entry: &FunctionEntry,
         every_ms: u64,
     ) -> Result<JobHeader, CallError> {
-        let module = self.functions.resumable_module(entry.wasm).await.map_err(|error| {
-            let is_invalid = matches!(error, ModuleError::Invalid(_));
-            let code = if is_invalid { Errno::Inval } else { Errno::Unavailable };
-            CallError::new(code, format!("failed to prepare the program for checkpoints: {error}"))
-        })?;
+        let module = self.functions.resumable_module(entry.wasm).await.map_err(module_error)?;
         let (size, pins) = (module.len() as u64, self.blobs.pin([]));
         let stored = self.blobs.put_pinned(module, clock::now() + MODULE_TIMEOUT, &pins).await;
         let hash = stored.map_err(|error| {
