@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::BlobHash;
@@ -45,6 +45,9 @@ use super::{ModuleError, WaitKind};
 /// because returning a gibibyte to the kernel takes about 50 ms. Of these bytes, 8 MiB are
 /// usually an untouched C stack.
 const LARGE_MEMORY_BYTES: u64 = 12 << 20;
+/// How long a rank waits for a module that cannot be read. It outlasts the reboot of a machine.
+const RANK_MODULE_TIMEOUT: Duration = Duration::from_secs(300);
+const RANK_MODULE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The services that all instances share.
 pub struct InstanceRunner {
@@ -186,6 +189,9 @@ impl InstanceRunner {
         let has_checkpoints = AttachedRank::of(task).is_some_and(|rank| rank.pause.is_some());
         let is_restored = task.call.entry.settings.rank_start == Some(RankStart::Restored);
         let start_error = |error| if is_restored { postpone_restore(error) } else { error };
+        if task.rank.is_some() && !is_restored {
+            Box::pin(self.wait_for_module(task.call.entry.wasm)).await?;
+        }
         let (module, snapshot) =
             self.load(&task.call.entry, &*task.host, has_checkpoints).await.map_err(start_error)?;
         if task.call.start == CallEntry::Initialize {
@@ -329,6 +335,22 @@ impl InstanceRunner {
         // The call that loaded the snapshot may have been cancelled before it got here.
         snapshot.clock_observed.call_once(|| host.clock().observe_monotonic(snapshot.monotonic_ns));
         Ok((snapshot.module.clone(), Some(snapshot)))
+    }
+
+    /// Loads the module of a rank, and waits if that is unreadable, because the whole job would fail.
+    async fn wait_for_module(&self, wasm: BlobHash) -> Result<(), CallError> {
+        let deadline = faasm_util::clock::now() + RANK_MODULE_TIMEOUT;
+        loop {
+            match self.load_module(wasm).await {
+                Err(error)
+                    if error.code == Errno::Unavailable && faasm_util::clock::now() < deadline =>
+                {
+                    tracing::warn!(%wasm, %error, "failed to load the module of a rank; will retry");
+                    tokio::time::sleep(RANK_MODULE_RETRY_DELAY).await;
+                }
+                loaded => return loaded.map(drop),
+            }
+        }
     }
 
     async fn load_module(&self, wasm: BlobHash) -> Result<Arc<ReadyModule>, CallError> {
