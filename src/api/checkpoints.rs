@@ -20,6 +20,12 @@ pub struct CheckpointsView {
     pub attempt: Option<u32>,
     /// Whether the job waits to be resumed.
     pub suspended: bool,
+    /// Whether the job has failed, and a new one can continue from its last checkpoint.
+    #[serde(default)]
+    pub kept: bool,
+    /// The job that continues this one.
+    #[serde(default)]
+    pub continued_by: Option<String>,
     /// The checkpoint from which the job would restart.
     pub last: Option<CheckpointView>,
     /// The number of checkpoints that failed.
@@ -79,6 +85,8 @@ impl From<&CheckpointHistory> for CheckpointsView {
             every_ms: history.every_ms,
             attempt: history.attempt,
             suspended: history.suspended,
+            kept: history.kept,
+            continued_by: history.continued_by.map(|call| call.to_string()),
             last: history.last.map(Into::into),
             skipped: history.skipped,
             restarts: history.restarts,

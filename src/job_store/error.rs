@@ -18,6 +18,8 @@ pub enum JobStoreError {
     DiskFull,
     #[error("the job's checkpoint is corrupt ({0}); submit the job again")]
     Corrupt(&'static str),
+    #[error("the job's checkpoint has expired or was discarded; submit the job again")]
+    Discarded,
 }
 
 impl From<StateError> for JobStoreError {
@@ -41,6 +43,7 @@ impl From<JobStoreError> for CallError {
             JobStoreError::Unavailable(_) | JobStoreError::DiskFull => Errno::Unavailable,
             JobStoreError::Quota(_) => Errno::Quota,
             JobStoreError::Corrupt(_) => Errno::Io,
+            JobStoreError::Discarded => Errno::NoEnt,
         };
         Self::new(code, error.to_string())
     }

@@ -1,6 +1,6 @@
 //! The one mutable value of a job with checkpoints. It is exempt from the quota.
 
-use faasm_types::id::NodeId;
+use faasm_types::id::{CallId, NodeId};
 use faasm_wire::function::versions::StoredVersion;
 use faasm_wire::function::{FunctionEntry, StoredBlob};
 use faasm_wire::jobs::checkpoints::{CheckpointHistory, ImagePart};
@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::JobStoreError;
 use crate::values::StoredJob;
+
+/// How often a change of the retention is tried, because it may race with the launcher's writes.
+const RETENTION_TRIES: u32 = 3;
 
 /// What an attempt needs from its predecessors. It is JSON, so that fields can be added.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
@@ -32,6 +35,40 @@ pub struct JobHeader {
     /// Whether the client may fetch the job's files after it has completed.
     pub retains_files: bool,
     pub history: CheckpointHistory,
+    /// The call of `attempt`, if that continues the call whose id names the header.
+    #[serde(
+        default,
+        with = "faasm_wire::optional_call_id",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub owner: Option<CallId>,
+    #[serde(default, skip_serializing_if = "CheckpointRetention::is_never")]
+    pub retention: CheckpointRetention,
+}
+
+/// Whether the last checkpoint outlives its job. It only moves down this list, until another job
+/// continues from the checkpoint.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+#[serde(rename_all = "snake_case")]
+pub enum CheckpointRetention {
+    /// A node of version 0.4 may delete the images once the job has completed.
+    #[default]
+    Never,
+    AfterFailure,
+    AfterFailureOrCancellation,
+    /// The job has failed. Another job that lacks quota may discard the checkpoint.
+    Kept {
+        /// In milliseconds since 1970.
+        since_ms: u64,
+    },
+    /// The images may have been deleted.
+    Discarded,
+}
+
+impl CheckpointRetention {
+    fn is_never(&self) -> bool {
+        *self == Self::Never
+    }
 }
 
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
@@ -58,6 +95,8 @@ impl JobHeader {
             end,
             retains_files,
             history,
+            owner: None,
+            retention: CheckpointRetention::Never,
         }
     }
 }
@@ -73,24 +112,78 @@ impl StoredJob {
         self.write_header(header, WriteCondition::Missing).await
     }
 
-    /// Fences all earlier attempts, and returns the header if there is one.
-    pub async fn claim(&self, attempt: u32) -> Result<Option<JobHeader>, JobStoreError> {
-        let Some((version, header)) = self.read_header().await? else { return Ok(None) };
+    /// Fences all earlier attempts, and returns the header if there is one. `call` is the job of
+    /// `attempt`, which may continue the one that wrote the header.
+    pub async fn claim(
+        &self,
+        call: CallId,
+        attempt: u32,
+    ) -> Result<Option<JobHeader>, JobStoreError> {
+        let owner = (call != self.call).then_some(call);
+        let Some((version, mut header)) = self.read_header().await? else {
+            return owner.map_or(Ok(None), |_| Err(JobStoreError::Discarded));
+        };
         if header.attempt >= attempt {
             return Err(JobStoreError::Superseded);
         }
-        let header = JobHeader { attempt, ..header };
+        if header.retention == CheckpointRetention::Discarded {
+            return Err(JobStoreError::Discarded);
+        }
+        if header.owner != owner {
+            header.owner = owner;
+            header.retention = CheckpointRetention::AfterFailure;
+            header.retains_files = false;
+            header.history.storage = Some(self.call);
+        }
+        header.attempt = attempt;
         self.write_header(&header, WriteCondition::Version(version)).await?;
         Ok(Some(header))
     }
 
-    /// Replaces the header of the same attempt. After a success, no earlier write can take effect.
+    /// Replaces the header of the same attempt, but does not lower its retention. After a success, no
+    /// earlier write can take effect.
     pub async fn update(&self, header: &JobHeader) -> Result<(), JobStoreError> {
         match self.read_header().await? {
             Some((version, stored)) if stored.attempt == header.attempt => {
-                self.write_header(header, WriteCondition::Version(version)).await
+                let retention = header.retention.max(stored.retention);
+                let header = JobHeader { retention, ..header.clone() };
+                self.write_header(&header, WriteCondition::Version(version)).await
             }
             _ => Err(JobStoreError::Superseded),
+        }
+    }
+
+    /// Raises the retention of the header, if there is one. Fails if an attempt after `last_attempt`
+    /// has claimed it.
+    pub async fn raise_retention(
+        &self,
+        last_attempt: u32,
+        retention: CheckpointRetention,
+    ) -> Result<(), JobStoreError> {
+        let mut tries = 0;
+        loop {
+            let Some((version, header)) = self.read_header().await? else { return Ok(()) };
+            if header.attempt > last_attempt {
+                return Err(JobStoreError::Superseded);
+            }
+            if header.retention >= retention {
+                return Ok(());
+            }
+            let header = JobHeader { retention, ..header };
+            tries += 1;
+            match self.write_header(&header, WriteCondition::Version(version)).await {
+                Err(JobStoreError::Unavailable(_)) if tries < RETENTION_TRIES => {}
+                written => return written,
+            }
+        }
+    }
+
+    /// Keeps other jobs from continuing this one, before its images are deleted. A full disk does not
+    /// prevent that deletion, because a job that continues nevertheless finds that parts are missing.
+    pub async fn mark_discarded(&self, last_attempt: u32) -> Result<(), JobStoreError> {
+        match self.raise_retention(last_attempt, CheckpointRetention::Discarded).await {
+            Err(JobStoreError::DiskFull) => Ok(()),
+            marked => marked,
         }
     }
 

@@ -9,6 +9,8 @@
 //!   attempt claims it before it reads a checkpoint, so an earlier launcher can commit no other.
 //! - A part's key has its attempt and round, and is never reused. A launcher deletes only parts up
 //!   to its own round, and only those that the header which it has just written does not refer to.
+//! - A job that continues a failed one has later attempts, and claims the header in the same way. Whoever
+//!   deletes the images of a completed job first marks the header, so only one of the two succeeds.
 //! - Each reference to a part has its checksum, so the header determines all bytes of a checkpoint.
 //!
 //! | File | Purpose |
@@ -30,7 +32,7 @@ mod values;
 
 pub use error::JobStoreError;
 pub use format::{ImageBaseline, ImageEncoder, ImageIndex, RestoredSegment, SEGMENT_BYTES};
-pub use header::{AttemptEnd, JobHeader};
+pub use header::{AttemptEnd, CheckpointRetention, JobHeader};
 pub use images::{ImageSection, JobImages, StagedImage, byte_section};
-pub use store::JobStore;
+pub use store::{JobStore, USAGE_DELAY};
 pub use values::StoredJob;

@@ -13,6 +13,7 @@ use faasm_wire::state::{ListValues, MAX_LISTED};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use crate::error::JobStoreError;
+use crate::header::CheckpointRetention;
 use crate::values::StoredJob;
 
 /// Outlasts a failover.
@@ -20,6 +21,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 const CONCURRENT_DELETES: usize = 32;
 /// Images leave this fraction of the quota free, so that they do not make the job's own writes fail.
 const QUOTA_RESERVE_DIVISOR: u64 = 16;
+
+/// How long freed bytes may still count towards a quota. Nodes exchange their usage once a second.
+pub const USAGE_DELAY: Duration = Duration::from_secs(3);
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -52,16 +56,51 @@ impl JobStore {
         Ok((quota - quota / QUOTA_RESERVE_DIVISOR).saturating_sub(used.ok_or_else(unknown)?))
     }
 
+    /// Deletes the checkpoints that are kept for the failed jobs of `job`'s user, oldest first, until
+    /// `bytes` are freed. Deletes none, and returns `false`, if all of them would not suffice.
+    pub async fn evict_kept(&self, job: &StoredJob, bytes: u64) -> Result<bool, JobStoreError> {
+        let mut kept = Vec::new();
+        for other in self.jobs(&job.user, ShardScope::All).await? {
+            let header = match other.header().await {
+                Err(JobStoreError::Corrupt(_)) => None,
+                header => header?,
+            };
+            if let Some(header) = header
+                && let CheckpointRetention::Kept { since_ms } = header.retention
+            {
+                kept.push((since_ms, other, header));
+            }
+        }
+        kept.sort_by_key(|(since_ms, ..)| *since_ms);
+        let mut freed = 0;
+        let last = kept.iter().position(|(.., header)| {
+            freed += header.history.last.map_or(0, |last| last.bytes);
+            freed >= bytes
+        });
+        let Some(last) = last else { return Ok(false) };
+        for (_, other, header) in &kept[..=last] {
+            match other.mark_discarded(header.attempt).await {
+                // A new job has just continued from it.
+                Err(JobStoreError::Superseded) => continue,
+                marked => marked?,
+            }
+            let job = header.owner.unwrap_or(other.call);
+            tracing::warn!(%job, "discarding the checkpoint of a failed job, because the quota is short");
+            self.delete_images(other).await?;
+        }
+        Ok(true)
+    }
+
     /// The jobs whose headers are on the shards that this node serves.
     pub async fn served_jobs(&self) -> Vec<StoredJob> {
-        self.jobs(ShardScope::Served).await.expect("only a listing of all shards can fail")
+        self.jobs("", ShardScope::Served).await.expect("only a listing of all shards can fail")
     }
 
     /// The modules, layers and snapshots that jobs need in order to restart. Fails unless every
     /// header can be read.
     pub async fn referenced_blobs(&self) -> Result<HashSet<BlobHash>, JobStoreError> {
         let mut blobs = HashSet::new();
-        for job in self.jobs(ShardScope::All).await? {
+        for job in self.jobs("", ShardScope::All).await? {
             if let Some(header) = job.header().await? {
                 let entry = header.version.into_entry();
                 blobs.extend(entry.blobs().chain([header.module]).map(|blob| blob.hash));
@@ -92,8 +131,9 @@ impl JobStore {
         delete_all(job, self.list(&job.user, job.prefix(), ShardScope::All).await?).await
     }
 
-    async fn jobs(&self, scope: ShardScope) -> Result<Vec<StoredJob>, JobStoreError> {
-        let keys = self.list("", JOB_HEADER_PREFIX.into(), scope).await?;
+    /// An empty `user` means all.
+    async fn jobs(&self, user: &str, scope: ShardScope) -> Result<Vec<StoredJob>, JobStoreError> {
+        let keys = self.list(user, JOB_HEADER_PREFIX.into(), scope).await?;
         let job = |it: &StateKey| {
             Some(self.job(&it.user, it.key.strip_prefix(JOB_HEADER_PREFIX)?.parse().ok()?))
         };

@@ -123,19 +123,52 @@ async fn every_changed_or_missing_part_is_detected_and_none_has_plaintext() {
     }
 }
 
-#[tokio::test]
-async fn an_attempt_cannot_commit_once_a_later_one_has_claimed_the_job() {
+fn first_header() -> JobHeader {
     let (size, version, uploaded_ms, limits, options, settings, meta) = Default::default();
     let wasm = BlobHash([1; 32]);
     let entry = FunctionEntry { wasm, size, version, uploaded_ms, limits, options, settings, meta };
-    let (job, first) = (job(), JobHeader::new(0, &entry, entry.module()));
-    assert_eq!(job.claim(0).await, Ok(None));
+    JobHeader::new(0, &entry, entry.module())
+}
+
+#[tokio::test]
+async fn an_attempt_cannot_commit_once_a_later_one_has_claimed_the_job() {
+    let (job, first) = (job(), first_header());
+    assert_eq!(job.claim(job.call, 0).await, Ok(None));
     job.create(&first).await.unwrap();
     job.update(&first).await.unwrap();
-    let second = job.claim(256).await.unwrap().unwrap();
+    let second = job.claim(job.call, 256).await.unwrap().unwrap();
     assert_eq!(job.update(&first).await, Err(JobStoreError::Superseded));
-    assert_eq!(job.claim(0).await, Err(JobStoreError::Superseded));
+    assert_eq!(job.claim(job.call, 0).await, Err(JobStoreError::Superseded));
     assert!(job.create(&first).await.is_err());
     job.delete_header().await.unwrap();
     assert_eq!(job.update(&second).await, Err(JobStoreError::Superseded));
+}
+
+#[tokio::test]
+async fn a_kept_checkpoint_is_either_continued_or_discarded() {
+    let next = CallId(u128::MAX);
+    let kept = JobHeader { retention: CheckpointRetention::Kept { since_ms: 1 }, ..first_header() };
+
+    let continued = job();
+    continued.create(&kept).await.unwrap();
+    let header = continued.claim(next, 256).await.unwrap().unwrap();
+    assert_eq!((header.owner, header.retention), (Some(next), CheckpointRetention::AfterFailure));
+    assert_eq!(continued.mark_discarded(kept.attempt).await, Err(JobStoreError::Superseded));
+
+    let discarded = job();
+    discarded.create(&kept).await.unwrap();
+    discarded.mark_discarded(kept.attempt).await.unwrap();
+    assert_eq!(discarded.claim(next, 256).await, Err(JobStoreError::Discarded));
+    discarded.delete_header().await.unwrap();
+    assert_eq!(discarded.claim(next, 256).await, Err(JobStoreError::Discarded));
+}
+
+#[tokio::test]
+async fn a_launcher_does_not_undo_a_request_to_keep_the_checkpoint() {
+    let (job, header) = (job(), first_header());
+    let raised = CheckpointRetention::AfterFailureOrCancellation;
+    job.create(&header).await.unwrap();
+    job.raise_retention(header.attempt, raised).await.unwrap();
+    job.update(&header).await.unwrap();
+    assert_eq!(job.header().await.unwrap().unwrap().retention, raised);
 }

@@ -15,6 +15,7 @@ use faasm_wire::state::{ByteExtent, MAX_FRAGMENT, OpRejection, ValueVersion, Wri
 pub struct StoredJob {
     pub(crate) global: Arc<dyn GlobalTier>,
     pub(crate) user: Arc<str>,
+    /// The job that created the values. Those that continue it use the same ones.
     pub call: CallId,
 }
 

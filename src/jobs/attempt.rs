@@ -125,8 +125,9 @@ impl<'a> JobAttempt<'a> {
             let mut function = self.function(&command.process)?;
             if self.run.checkpoints.is_some() {
                 // This selects the job's kind of file tree.
-                let settings = &mut Arc::make_mut(&mut function.entry).settings;
-                Arc::make_mut(settings).rank_start = Some(RankStart::Fresh);
+                let settings = Arc::make_mut(&mut Arc::make_mut(&mut function.entry).settings);
+                settings.rank_start = Some(RankStart::Fresh);
+                settings.job_storage = self.run.inherited_storage();
             }
             Ok(self.rank_spec(function, Vec::new(), Bytes::new()))
         });

@@ -321,7 +321,8 @@ impl JobPort for Jobs {
         let (user, job) = (&task.call.key.user, assignment.world);
         task.job_tree = task.files.as_ref().map(|files| {
             if start.is_some() {
-                return files.checkpointed_tree(user, job, assignment.attempt);
+                let storage = task.call.entry.settings.job_storage.unwrap_or(job);
+                return files.checkpointed_tree(user, storage, assignment.attempt);
             }
             let mount = files.job_tree(user, job, assignment.attempt);
             self.announce_changes(&mount, job, launcher);

@@ -1,6 +1,6 @@
 //! Maps the ranks of a job to nodes. Pure.
 
-use faasm_types::id::NodeId;
+use faasm_types::id::{CallId, NodeId};
 use faasm_wire::mpi::MAX_RANKS;
 use serde::{Deserialize, Serialize};
 
@@ -110,6 +110,21 @@ pub struct CheckpointOptions {
     /// The time from the end of one checkpoint to the start of the next. With 0, a job takes one
     /// only in order to be suspended or to move.
     pub every_ms: u64,
+    /// If the job continues others, the first of them, whose id names the images and the files. Since
+    /// protocol version 14.
+    #[serde(
+        default,
+        with = "faasm_wire::optional_call_id",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub storage: Option<CallId>,
+}
+
+impl CheckpointOptions {
+    /// The options of a job that starts from the beginning.
+    pub fn every(every_ms: u64) -> Self {
+        Self { every_ms, storage: None }
+    }
 }
 
 impl JobSpec {

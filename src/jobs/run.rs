@@ -39,7 +39,7 @@ pub(super) type QueuedSpawn = (RankRequestId, SpawnRequest);
 
 pub struct JobRun {
     pub(super) jobs: Arc<Jobs>,
-    call: CallId,
+    pub(super) call: CallId,
     pub spec: JobSpec,
     pub output: JobOutput,
     pub stdin: Mutex<JobStdin>,
@@ -90,7 +90,7 @@ impl JobRun {
             jobs,
             call: spec.call,
             stdin: Mutex::new(JobStdin::new(job.stdin)),
-            checkpoints: job.checkpoints.map(|options| JobCheckpoints::new(options.every_ms)),
+            checkpoints: job.checkpoints.map(JobCheckpoints::new),
             spec: job,
             output,
             queue_entry: Mutex::new(Some(entry)),
@@ -99,6 +99,11 @@ impl JobRun {
             retains_files: AtomicBool::new(false),
             progress: Mutex::default(),
         })
+    }
+
+    /// The job whose id names this one's images and files, if it is another.
+    pub(super) fn inherited_storage(&self) -> Option<CallId> {
+        self.spec.checkpoints?.storage
     }
 
     /// Saves the job while its ranks are stopped. Also returns the log.
@@ -336,7 +341,8 @@ impl JobCall for JobRun {
     }
 
     fn inherit_history(&self, history: CheckpointHistory) {
-        *self.checkpoints.as_ref().expect("the job takes checkpoints").history.lock() = history;
+        let state = self.checkpoints.as_ref().expect("the job takes checkpoints");
+        *state.history.lock() = CheckpointHistory { storage: self.inherited_storage(), ..history };
     }
 
     fn interruption(&self) -> Option<JobInterruption> {

@@ -89,7 +89,8 @@ impl JobFiles {
     ) -> Result<(Self, TreeCheckpoints), CallError> {
         let trees = run.jobs.calls.node.files.clone().expect("a node with checkpoints has files");
         let (input, user, job) = (parse_input(spec)?, spec.key.user.clone(), spec.call);
-        let (mount, run) = (trees.checkpointed_tree(&user, job, attempt), run.clone());
+        let storage = run.inherited_storage().unwrap_or(job);
+        let (mount, run) = (trees.checkpointed_tree(&user, storage, attempt), run.clone());
         run.set_has_files();
         let tree = TreeCheckpoints::start(mount, &input, saved.as_deref()).await;
         let tree = tree.map_err(start_error)?;

@@ -84,7 +84,6 @@ use faasm_net::{Net, NetSetup, NodeIdentity};
 use faasm_redundancy::Store;
 use faasm_state::trees::sweep::TreeSweep;
 use faasm_timekeeper::Timekeeper;
-use faasm_types::errno::Errno;
 use faasm_util::actor::Supervised;
 use faasm_wire::protocol::ProtocolRange;
 use futures_util::future::BoxFuture;
@@ -328,11 +327,9 @@ pub fn has_started(dir: &std::path::Path) -> bool {
 /// Periodically deletes the values that no file tree refers to.
 fn sweep_trees(handles: &NodeHandles) -> impl Future<Output = ()> + use<> {
     let records = handles.records.clone();
-    let job_exists = move |job| -> BoxFuture<'static, bool> {
+    let job_exists = move |user: String, job| -> BoxFuture<'static, bool> {
         let records = records.clone();
-        Box::pin(async move {
-            !matches!(records.record(job).await, Err(error) if error.code == Errno::NoEnt)
-        })
+        Box::pin(async move { records.may_have_files(&user, job).await })
     };
     let mut sweep = TreeSweep::new(handles.files.clone(), Box::new(job_exists));
     async move {

@@ -158,7 +158,7 @@ async fn admit(
     input: Bytes,
 ) -> Result<AdmittedCall, CallError> {
     let header = match stored_spec.checkpoints() {
-        Some(_) => invoker.records.job_header(next).await?,
+        Some(options) => invoker.records.job_header(next, options).await?,
         None => None,
     };
     let request = stored_spec.into_request(&invoker.records.calls.node, next, input)?;

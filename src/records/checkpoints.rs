@@ -1,20 +1,17 @@
-//! Durable calls that are jobs with checkpoints: their suspension, their history between two
-//! attempts, and the deletion of their storage.
+//! Durable calls that are jobs with checkpoints: their suspension, and their history between two
+//! attempts.
 //!
 //! The row of a suspended job waits like that of a paused schedule.
 
-use std::collections::HashMap;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use faasm_job_store::{JobHeader, JobStore, JobStoreError, StoredJob};
+use faasm_job_store::{JobHeader, JobStoreError, StoredJob};
+use faasm_jobs::CheckpointOptions;
 use faasm_types::errno::{CallError, Errno};
-use faasm_types::id::{Attempt, CallId};
+use faasm_types::id::CallId;
 use faasm_util::clock;
 use faasm_wire::calls::records::{CallRow, RowOp, RowPhase, RowResponse};
-use faasm_wire::jobs::checkpoints::{
-    CheckpointHistory, CheckpointId, CheckpointReply, CheckpointRequest,
-};
+use faasm_wire::jobs::checkpoints::{CheckpointHistory, CheckpointReply, CheckpointRequest};
 
 use super::Records;
 use super::encoding::StoredSpec;
@@ -22,13 +19,8 @@ use super::encoding::StoredSpec;
 /// The due time of a suspended job, which never comes.
 pub(super) const SUSPENDED_DUE_MS: u64 = u64::MAX;
 const SUSPEND_TIMEOUT: Duration = Duration::from_secs(3600);
-const SUSPEND_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How often a node looks for completed jobs among the headers on its shards.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
-/// A job's values are deleted once more after this time, to find those that were being written.
-const LATE_WRITE_DELAY: Duration = Duration::from_secs(60);
-/// Nodes exchange the usage of quotas once a second.
-const USAGE_DELAY: Duration = Duration::from_secs(3);
+/// How often a request to the launcher is repeated.
+pub(super) const REQUEST_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) fn is_suspended(row: &CallRow) -> bool {
     row.phase == RowPhase::Waiting && row.due_ms == SUSPENDED_DUE_MS
@@ -53,7 +45,7 @@ impl Records {
                 let detail = "the job has not completed its checkpoint yet; see `faasm status`";
                 return Err(CallError::new(Errno::TimedOut, detail));
             }
-            tokio::time::sleep(SUSPEND_POLL_INTERVAL).await;
+            tokio::time::sleep(REQUEST_POLL_INTERVAL).await;
             // The row's shard may be failing over.
             if let Ok(found) = self.rows.get(call).await {
                 row = found.filter(|(row, _)| !row.is_completed()).ok_or_else(completed_error)?.0;
@@ -96,13 +88,23 @@ impl Records {
         Err(CallError::new(Errno::Inval, detail))
     }
 
+    /// The stored values of a job with checkpoints. `None` in simulations.
+    pub(super) fn stored_job(
+        &self,
+        row: &CallRow,
+        options: CheckpointOptions,
+    ) -> Option<StoredJob> {
+        Some(self.jobs.store()?.job(&row.user, options.storage.unwrap_or(row.call)))
+    }
+
     /// The header of a job with checkpoints, once it has one.
     pub(super) async fn job_header(
         &self,
         row: &CallRow,
+        options: CheckpointOptions,
     ) -> Result<Option<JobHeader>, JobStoreError> {
-        let Some(store) = self.jobs.store() else { return Ok(None) };
-        store.job(&row.user, row.call).header().await
+        let Some(job) = self.stored_job(row, options) else { return Ok(None) };
+        job.header().await
     }
 
     /// The history of a call whose coordinator cannot be asked, if it is a job with checkpoints.
@@ -115,91 +117,15 @@ impl Records {
         }
         let spec = self.rows.peek(row.call).await?.and_then(|it| StoredSpec::decode(&it.1).ok());
         let Some(options) = spec.and_then(|(spec, _)| spec.checkpoints()) else { return Ok(None) };
-        let history = match self.job_header(row).await {
+        let history = match self.job_header(row, options).await {
             Ok(Some(header)) => header.history,
             // The job must still be found, in order to be cancelled.
             Ok(None) | Err(JobStoreError::Corrupt(_)) => CheckpointHistory::default(),
             Err(error) => return Err(error.into()),
         };
-        let (every_ms, suspended) = (options.every_ms, is_suspended(row));
-        Ok(Some(Box::new(CheckpointHistory { every_ms, suspended, ..history })))
-    }
-
-    /// Frees the quota that a job's images take, if it would otherwise fail to store its outcome.
-    pub(super) async fn discard_images(&self, row: &CallRow) {
-        let Some(store) = self.jobs.store() else { return };
-        // The images of a successor must stay.
-        let attempt = Attempt::first_of(row.fencing_token, row.prior_attempts).0;
-        let last = CheckpointId { attempt, round: u32::MAX - 1 };
-        match store.prune(&store.job(&row.user, row.call), last, &[]).await {
-            Ok(()) => tokio::time::sleep(USAGE_DELAY).await,
-            Err(error) => {
-                tracing::warn!(job = %row.call, %error, "failed to delete a job's images")
-            }
-        }
-    }
-
-    /// Deletes the files that a completed job with checkpoints keeps beside its output.
-    pub async fn delete_job_files(&self, call: CallId) -> Result<(), CallError> {
-        let record = self.record(call).await?;
-        let row = self.rows.get(call).await?.filter(|(row, _)| row.is_completed());
-        match (record.details.checkpoints, row, self.jobs.store()) {
-            (Some(_), Some((row, _)), Some(store)) => {
-                Ok(store.delete_images_and_files(&store.job(&row.user, call)).await?)
-            }
-            _ => Err(CallError::new(
-                Errno::Inval,
-                "the call is not a completed job with checkpoints",
-            )),
-        }
-    }
-
-    /// Frees the images and files of jobs that have completed, until the future is dropped. Their
-    /// launchers cannot do so, because a job restarts unless its outcome has been recorded.
-    pub async fn free_completed_jobs(self: Arc<Self>) {
-        let Some(store) = self.jobs.store() else { return };
-        let mut completed = HashMap::new();
-        loop {
-            tokio::time::sleep(SWEEP_INTERVAL).await;
-            let previous = std::mem::take(&mut completed);
-            for job in store.served_jobs().await {
-                match self.free_job(store, &job, previous.get(&job.call).copied()).await {
-                    Ok(last_pass) => completed.extend(last_pass.map(|at| (job.call, at))),
-                    Err(error) => {
-                        tracing::debug!(job = %job.call, %error, "failed to free a job; will retry");
-                    }
-                }
-            }
-        }
-    }
-
-    /// Returns when the last pass is due, if the first one is done.
-    async fn free_job(
-        &self,
-        store: &JobStore,
-        job: &StoredJob,
-        last_pass: Option<Instant>,
-    ) -> Result<Option<Instant>, CallError> {
-        if last_pass.is_some_and(|at| clock::now() < at) {
-            return Ok(last_pass);
-        }
-        let row = self.rows.get(job.call).await?;
-        if row.as_ref().is_some_and(|(row, _)| !row.is_completed()) {
-            return Ok(None);
-        }
-        // The job may have no client, so the files that its output omits last as long as its record.
-        let may_retain = !matches!(job.header().await, Ok(Some(header)) if !header.retains_files);
-        if last_pass.is_some() && !(may_retain && row.is_some()) {
-            store.delete_images_and_files(job).await?;
-            job.delete_header().await?;
-            return Ok(None);
-        }
-        if !may_retain {
-            store.delete_images_and_files(job).await?;
-            return Ok(Some(clock::now() + LATE_WRITE_DELAY));
-        }
-        store.delete_images(job).await?;
-        Ok(Some(clock::now() + faasm_jobs::FILE_RETENTION))
+        let CheckpointOptions { every_ms, storage } = options;
+        let suspended = is_suspended(row);
+        Ok(Some(Box::new(CheckpointHistory { every_ms, suspended, storage, ..history })))
     }
 }
 

@@ -187,9 +187,9 @@ async fn record_outcome(
     };
     let mut response = retry_while_coordinator(records, row, write).await?.flatten();
     if matches!(response, Err(CallStoreError::Full(_) | CallStoreError::DiskFull))
-        && spec.role.job().is_some_and(|job| job.history().is_some())
+        && let Some(history) = spec.role.job().and_then(|job| job.history())
     {
-        records.discard_images(row).await;
+        records.discard_images(row, history.storage).await;
         response = retry_while_coordinator(records, row, write).await?.flatten();
     }
     if let Err(error @ (CallStoreError::Full(_) | CallStoreError::DiskFull)) = response {

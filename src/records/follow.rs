@@ -165,7 +165,9 @@ impl LogFollower {
             _ if is_over => Bytes::new(),
             _ if stored.is_complete() => self.records.payload(&stored, PayloadKind::Log).await?,
             Some(store) if is_suspended && self.is_behind_checkpoint(&stored) => {
-                let log = self.records.jobs.saved_log(store.job(&record.user, self.call)).await?;
+                let storage = record.details.checkpoints.as_ref().and_then(|it| it.storage);
+                let job = store.job(&record.user, storage.unwrap_or(self.call));
+                let log = self.records.jobs.saved_log(job).await?;
                 return Ok((log.slice(self.offset.min(log.len())..), false));
             }
             _ => {

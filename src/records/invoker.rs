@@ -95,7 +95,7 @@ impl Invoker {
 
     /// Creates a durable call, and returns once its row is committed.
     pub async fn submit(&self, request: InvokeRequest) -> Result<CallId, InvokeError> {
-        Ok(self.create_durable(request).await?.0.spec.call)
+        Ok(self.create_durable(request, None).await?.0.spec.call)
     }
 
     /// Creates a durable call that starts at `due_ms`, in milliseconds since 1970.
@@ -123,6 +123,12 @@ impl Invoker {
                     let mut request = stored_spec.into_request(node, &row, input)?;
                     // An actor would only repeat its reply to the failed message.
                     request.actor.iter_mut().for_each(|target| target.sequence = None);
+                    // A job starts from the beginning, even if it continued another.
+                    if let Some(options) =
+                        request.job.as_mut().and_then(|job| job.checkpoints.as_mut())
+                    {
+                        options.storage = None;
+                    }
                     return self.submit(request).await;
                 }
                 (Errno::Inval, "cannot retry a job with streamed stdin; use `faasm mpirun`")
@@ -171,7 +177,7 @@ impl Invoker {
     /// Creates a durable call, unless its idempotency key has one, and waits for the outcome.
     async fn invoke_durable(&self, request: InvokeRequest) -> Result<FinishedCall, InvokeError> {
         let is_unkeyed = request.idempotency.is_none();
-        let (root, is_new) = self.create_durable(request).await?;
+        let (root, is_new) = self.create_durable(request, None).await?;
         let call = is_unkeyed.then_some(root.spec.call);
         self.wait_for_durable(root, is_new).await.map_err(|error| InvokeError { error, call })
     }
@@ -232,15 +238,17 @@ impl Invoker {
     }
 
     /// Creates a durable call, which continues if the client disconnects. The flag is `false` if an
-    /// earlier request created it.
-    async fn create_durable(
+    /// earlier request created it. A job that continues another has its row and header already.
+    pub(super) async fn create_durable(
         &self,
         request: InvokeRequest,
+        continuation: Option<(&CallRow, JobHeader)>,
     ) -> Result<(Arc<RootCall>, bool), InvokeError> {
         let is_unkeyed = request.idempotency.is_none();
         let (job, timeout) = (request.job.clone(), request.timeout);
         let scheduling = request.scheduling.clone();
-        let admitted = self.admit(request, None, None)?;
+        let (row, header) = continuation.unzip();
+        let admitted = self.admit(request, row, header)?;
         let root = admitted.root.clone();
         let stored_spec =
             StoredSpec::from_spec(&root.spec, job, timeout, scheduling).encode(&root.spec.input);

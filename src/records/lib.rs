@@ -34,7 +34,7 @@
 //! | `root`, `durable`, `retries`, `attempt_log` | A root call on its coordinator, and a durable call's writes |
 //! | `adoption`, [`schedules`], `schedule_runs`, `cron` | Calls that have lost their coordinator, or are due |
 //! | `schedule_repair` | Schedules that a wrong clock has advanced too far |
-//! | `checkpoints` | Suspension of jobs with checkpoints, and deletion of their storage |
+//! | `checkpoints`, `continuation`, `job_sweep` | Jobs with checkpoints: suspension, continuation after a failure, and deletion |
 //! | [`metrics`] | Metrics by schedule |
 //! | `removed_users` | Deletion of a removed user's calls |
 //! | `lookup`, `inspection`, `listing`, [`follow`] | [`Records`] answers queries about any call, on any node |
@@ -47,6 +47,7 @@ mod attempt_log;
 mod call_ids;
 mod call_store;
 mod checkpoints;
+mod continuation;
 mod cron;
 mod durable;
 mod encoding;
@@ -58,6 +59,7 @@ mod initialization;
 mod inspection;
 mod invoke_error;
 mod invoker;
+mod job_sweep;
 mod listing;
 mod logged;
 mod lookup;

@@ -26,12 +26,12 @@ const POLL_BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration:
 impl Records {
     /// Returns the record of a call from whichever node has it, or fails with `FAASM_ENOENT`.
     pub async fn record(&self, call: CallId) -> Result<CallRecord, CallError> {
-        self.find_record(call).await.map(|stored| stored.record)
+        self.with_continuation(self.find_record(call).await?.record).await
     }
 
     /// Waits at most `timeout` for a call to complete, and returns its record at that time.
     pub async fn wait(&self, call: CallId, timeout: Duration) -> Result<CallRecord, CallError> {
-        self.wait_for_record(call, timeout).await.map(|stored| stored.record)
+        self.with_continuation(self.wait_for_record(call, timeout).await?.record).await
     }
 
     /// Returns the output of a completed call, or its error if it failed.
@@ -54,7 +54,7 @@ impl Records {
             return self.payload(&stored, PayloadKind::Log).await;
         };
         let (user, len) = (owner(&stored)?, history.last.map_or(0, |last| last.log_offset));
-        let log = self.jobs.saved_log(store.job(user.as_str(), call));
+        let log = self.jobs.saved_log(store.job(user.as_str(), history.storage.unwrap_or(call)));
         self.charge_to_user(&user, call, len, log).await
     }
 

@@ -241,6 +241,10 @@ pub struct FunctionSettings {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     pub rank_start: Option<RankStart>,
+    /// Set in that copy if the job continues others: the id that names its images and its files.
+    #[serde(with = "crate::optional_call_id", skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub job_storage: Option<faasm_types::id::CallId>,
 }
 
 /// A blob that belongs to a function.
@@ -348,6 +352,7 @@ impl FunctionSettings {
             image_key: String::new(),
             encrypted_secrets: String::new(),
             rank_start: None,
+            job_storage: None,
             ..self.clone()
         }
     }

@@ -20,6 +20,7 @@ pub mod monitor;
 pub mod mpi;
 pub mod net;
 pub mod objects;
+pub mod optional_call_id;
 pub mod protocol;
 mod settings_error;
 pub mod state;

@@ -36,7 +36,7 @@ async fn the_sweep_keeps_the_contents_of_a_tree_whose_log_is_not_found() {
     };
     upload.finish(destination).await.unwrap();
     let log = |position: u64| value(&cluster, format!("{FILE_KEY_PREFIX}home/log-{position:016x}"));
-    let mut sweep = TreeSweep::new(trees, Box::new(|_| Box::pin(std::future::ready(true))));
+    let mut sweep = TreeSweep::new(trees, Box::new(|_, _| Box::pin(std::future::ready(true))));
 
     log(0).delete(WriteCondition::Any).await.unwrap();
     for _ in 0..3 {

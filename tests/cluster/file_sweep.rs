@@ -34,7 +34,7 @@ async fn the_second_sweep_removes_only_unreferenced_data() {
         let tree = trees.job_tree(&user, job, 1);
         tree.put_small(place("a"), Bytes::from_static(b"x")).await.expect("a file of a job");
     }
-    let knows = move |job| -> futures_util::future::BoxFuture<'static, bool> {
+    let knows = move |_, job| -> futures_util::future::BoxFuture<'static, bool> {
         Box::pin(std::future::ready(job == lives))
     };
     let mut sweep = TreeSweep::new(trees.clone(), Box::new(knows));

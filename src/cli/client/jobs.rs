@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use faasm_api::calls::{CallView, StdinView};
+use faasm_api::calls::{CallView, CancelledView, StdinView, SubmittedView};
 use faasm_api::checkpoints::{LOG_ATTEMPT_HEADER, LOG_OFFSET_HEADER};
 use faasm_api::files::{JobFilesView, WantedView};
 use faasm_api::monitor::SpansView;
@@ -37,9 +37,23 @@ impl ClusterClient {
         self.json(request("POST", format!("/v1/calls/{call}/suspend")).timeout(SUSPEND_TIMEOUT))
     }
 
-    pub fn resume_job(&self, call: CallId) -> CliResult<CallView> {
+    pub fn resume_job(&self, call: &str) -> CliResult<CallView> {
         let req = request("POST", format!("/v1/calls/{call}/resume"));
         self.json(req.idempotent())
+    }
+
+    /// Returns the job that continues a failed one, or the job itself if it has not failed.
+    pub fn continue_job(
+        &self,
+        call: CallId,
+        timeout: Option<Duration>,
+    ) -> CliResult<SubmittedView> {
+        let req = request("POST", format!("/v1/calls/{call}/continue"));
+        self.json(req.duration("timeout", timeout).idempotent())
+    }
+
+    pub fn cancel_keeping_checkpoint(&self, call: &str) -> CliResult<CancelledView> {
+        self.json(request("DELETE", format!("/v1/calls/{call}?keep_checkpoint")).idempotent())
     }
 
     /// Streams the log until the current attempt ends, or for `timeout`. Also returns where the

@@ -1,5 +1,6 @@
 //! Formats the checkpoints and restarts of a job.
 
+use faasm_api::calls::CallView;
 use faasm_api::checkpoints::{CheckpointEventView, CheckpointView, CheckpointsView};
 
 use super::table::{TextTable, micros, or_dash, size, utc_time};
@@ -45,6 +46,23 @@ pub fn notices(
     history.events.iter().filter(|event| Some(event.at_ms) > seen_ms).filter_map(notice).collect()
 }
 
+/// The message that says how a job continues, if it has failed after a checkpoint.
+pub fn kept_notice(record: &CallView) -> Option<String> {
+    let (history, call) = (record.checkpoints.as_ref()?, &record.call);
+    if let Some(next) = &history.continued_by {
+        return Some(format!(
+            "faasm: job {next} continues this job; follow it with `faasm resume {next}`"
+        ));
+    }
+    let last = history.last.filter(|_| history.kept)?;
+    Some(format!(
+        "faasm: the job keeps checkpoint {} ({}); continue with `faasm resume {call} --from-checkpoint`, \
+         or discard it with `faasm cancel {call}`",
+        last.number,
+        utc_time(last.taken_ms)
+    ))
+}
+
 fn describe_restart(event: &CheckpointEventView) -> String {
     let from = event.checkpoint.map_or("the beginning".to_owned(), |from| {
         let (time, age) = (utc_time(from.taken_ms), age(&from, event.at_ms));
@@ -64,6 +82,12 @@ pub fn add_rows(table: &mut TextTable, history: &CheckpointsView, now_ms: u64) -
     let last = history.last.map(|last| format!("{} ago, {}", age(&last, now_ms), size(last.bytes)));
     table.row(&[&"last checkpoint", &or_dash(last)]);
     table.row(&[&"restarts", &history.restarts]);
+    if history.kept {
+        table.row(&[&"continue with", &"faasm resume --from-checkpoint"]);
+    }
+    if let Some(next) = &history.continued_by {
+        table.row(&[&"continued by", next]);
+    }
     if history.events.is_empty() {
         return String::new();
     }

@@ -73,7 +73,7 @@ impl JobParameters {
     /// Builds the job specification; `None` if the invocation is not an MPI job.
     pub fn into_spec(self, invoke: &InvokeRequest) -> Result<Option<JobSpec>, ApiError> {
         let every_ms = self.checkpoint_every_ms.or(self.checkpoint.then_some(0));
-        let checkpoints = every_ms.map(|every_ms| CheckpointOptions { every_ms });
+        let checkpoints = every_ms.map(CheckpointOptions::every);
         let Some(ranks) = self.ranks else {
             if checkpoints.is_some() || self.retries.is_some() {
                 let reason = "checkpoint, checkpoint_every and retries require mpi=N";
@@ -199,7 +199,7 @@ mod tests {
         assert_eq!(parse("timeout=365d&mpi=1").unwrap(), Some(JobSpec::with_ranks(1)));
         for (query, every_ms) in [("checkpoint", 0), ("checkpoint_every=1m", 60_000)] {
             let job = parse(&format!("mpi=2&retries=5&{query}")).unwrap().unwrap();
-            assert_eq!(job.checkpoints, Some(CheckpointOptions { every_ms }));
+            assert_eq!(job.checkpoints, Some(CheckpointOptions::every(every_ms)));
             assert_eq!(job.retries, Some(5));
         }
     }

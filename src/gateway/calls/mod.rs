@@ -23,10 +23,10 @@ use faasm_wire::calls::records::{ListRows, MAX_ROWS};
 use http::{StatusCode, Uri};
 
 use self::jobs::LogQuery;
-use self::request::CallsFilter;
+use self::request::{CallsFilter, Cancellation};
 use crate::admission::access::RequestPrincipal;
-use crate::input::body;
 use crate::input::extract::{CallPath, EmptyQuery};
+use crate::input::{body, query};
 use crate::state::{self, Gateway, HandlerResult};
 
 /// `GET /v1/calls`: lists the queued and running calls of all nodes, newest first. With `phase`,
@@ -112,13 +112,27 @@ pub async fn resume(gateway: Gateway, CallPath(call): CallPath, _: EmptyQuery) -
     state::json_ok(&CallView::from(&records.record(call).await?))
 }
 
+/// `POST /v1/calls/{id}/continue`: submits a job that continues a failed one from its last checkpoint.
+pub async fn continue_job(gateway: Gateway, CallPath(call): CallPath, uri: Uri) -> HandlerResult {
+    let timeout = query::parse_single(uri.query(), "timeout", request::parse_job_timeout)?;
+    let call = gateway.handles.invoker.continue_job(call, timeout).await?;
+    state::json(StatusCode::ACCEPTED, &SubmittedView { call: call.to_string() })
+}
+
 /// `DELETE /v1/calls/{id}`: cancels the call and its descendants. With `?graceful`, it first asks the
-/// call to stop by itself.
+/// call to stop by itself. Without `?keep_checkpoint`, a job loses its checkpoint even if it has ended.
 pub async fn cancel(gateway: Gateway, CallPath(call): CallPath, uri: Uri) -> HandlerResult {
     let records = &gateway.handles.records;
     let ended = match request::parse_cancellation(uri.query())? {
-        Some(scope) => records.interrupt(call, scope).await?,
-        None => records.cancel(call).await?,
+        Cancellation::Graceful(scope) => records.interrupt(call, scope).await?,
+        Cancellation::KeepingCheckpoint => records.cancel_keeping_checkpoint(call).await?,
+        Cancellation::Immediate => {
+            let ended = records.cancel(call).await?;
+            if let Some(record) = &ended {
+                records.discard_kept_checkpoint(record).await?;
+            }
+            ended
+        }
     };
     let ended = ended.as_ref().map(CallView::from);
     state::json_ok(&CancelledView { cancelled: call.to_string(), ended })

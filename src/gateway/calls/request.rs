@@ -131,21 +131,41 @@ impl InvocationRequest {
     }
 }
 
-/// Parses the query of `DELETE /v1/calls/{id}`. Returns the scope of a graceful cancellation.
-pub fn parse_cancellation(parameters: Option<&str>) -> Result<Option<InterruptScope>, ApiError> {
+/// Parses the query of `DELETE /v1/calls/{id}`.
+pub fn parse_cancellation(parameters: Option<&str>) -> Result<Cancellation, ApiError> {
     let mut is_graceful = false;
     let mut is_recursive = true;
+    let mut keeps_checkpoint = false;
     for (name, value) in query::parse(parameters)? {
         match name.as_str() {
             "graceful" => is_graceful = query::parse_bool(&name, &value)?,
             "recursive" => is_recursive = query::parse_bool(&name, &value)?,
-            _ => return Err(query::unknown_parameter(&name, "graceful, recursive")),
+            "keep_checkpoint" => keeps_checkpoint = query::parse_bool(&name, &value)?,
+            _ => {
+                return Err(query::unknown_parameter(
+                    &name,
+                    "graceful, recursive, keep_checkpoint",
+                ));
+            }
         }
     }
     if !is_graceful && !is_recursive {
         return Err(query::invalid_parameter("recursive", "can be false only with graceful"));
     }
-    Ok(is_graceful.then_some(InterruptScope::new(is_recursive)))
+    match (is_graceful, keeps_checkpoint) {
+        (true, true) => Err(query::invalid_parameter("keep_checkpoint", "conflicts with graceful")),
+        (true, false) => Ok(Cancellation::Graceful(InterruptScope::new(is_recursive))),
+        (false, true) => Ok(Cancellation::KeepingCheckpoint),
+        (false, false) => Ok(Cancellation::Immediate),
+    }
+}
+
+/// How `DELETE /v1/calls/{id}` ends a call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Cancellation {
+    Immediate,
+    Graceful(InterruptScope),
+    KeepingCheckpoint,
 }
 
 /// Parses `?wait` of `GET /v1/calls/{id}`; zero if it is absent.

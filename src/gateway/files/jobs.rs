@@ -69,8 +69,9 @@ async fn mount_tree(
     let (user, call) = (Name::new(&record.user)?, record.call);
     let mount = match (&record.details.checkpoints, &record.job) {
         (Some(history), _) => {
+            history.check_not_continued()?;
             let attempt = history.attempt.ok_or_else(|| not_running(call))?;
-            gateway.handles.files.checkpointed_tree(&user, call, attempt)
+            gateway.handles.files.checkpointed_tree(&user, history.storage.unwrap_or(call), attempt)
         }
         (None, Some(job)) => {
             let mount = gateway.handles.files.job_tree(&user, call, job.attempt);

@@ -35,6 +35,11 @@ fn calls(api: &mut OperationSet) {
     api.add("DELETE /v1/calls/{id}", "cancelCall", "Cancel a call and its descendants")
         .query("graceful", Switch, "First ask the call to stop by itself, for up to 10 s.")
         .query("recursive", Switch, "With `graceful`, `false` lets its descendants continue.")
+        .query(
+            "keep_checkpoint",
+            Switch,
+            "Save a job for up to 10 s, and keep its last checkpoint.",
+        )
         .response(
             200,
             "Cancellation was requested. If the call had finished, `ended` is its record.",
@@ -74,6 +79,14 @@ fn jobs(api: &mut OperationSet) {
         .returns::<CallView>();
     api.add("POST /v1/calls/{id}/resume", "resumeJob", "Continue a suspended job")
         .returns::<CallView>();
+    api.add(
+        "POST /v1/calls/{id}/continue",
+        "continueJob",
+        "Continue a failed job from its checkpoint",
+    )
+    .query("timeout", Time, "The timeout of the new job; by default that of the failed one.")
+    .response(202, "The job that continues it, or the job itself if it has not failed.")
+    .json::<SubmittedView>();
     api.add("PUT /v1/calls/{id}/stdin", "sendStdin", "Send stdin to a job")
         .query("at", Number, "The offset of the body's first byte.")
         .query("end", Switch, "Close stdin after this body.")

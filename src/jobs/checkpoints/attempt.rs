@@ -187,12 +187,14 @@ impl JobLauncher {
     ) -> Infallible {
         let (Self { run, live, .. }, state) = (self, storage.state);
         let nodes = &Vec::from_iter(BTreeSet::from_iter(placement.iter().copied()));
-        state.schedule.lock().on_started(clock::now());
+        let timeout = clock::remaining(live.spec.tree.deadline).min(live.spec.run_limit());
+        state.schedule.lock().on_started(clock::now(), timeout);
         storage.prune(0).await;
         // The client may leave before the first checkpoint, which repeats this and reports errors.
         let _ = tree.fetch_inputs().await;
         for round in 1.. {
             let cause = self.wait_until_due(state, Some((storage, placement))).await;
+            state.schedule.lock().on_trying(clock::now());
             let (id, user) = (CheckpointId { attempt: live.attempt.0, round }, &*live.spec.user);
             let can_move = &|groups: RankGroups<'_>| self.can_move(state, groups, placement);
             let (result, stopped) =
@@ -233,7 +235,7 @@ impl JobLauncher {
                             format!("node {node} is draining, but the ranks fit nowhere else");
                         storage.record_skip(&CheckpointError(reason)).await;
                     }
-                    if state.schedule.lock().is_interval_over(clock::now()) {
+                    if state.schedule.lock().is_due_in_place(clock::now()) {
                         return CheckpointCause::Interval;
                     }
                 }

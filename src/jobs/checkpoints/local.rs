@@ -43,6 +43,8 @@ pub struct LocalAttempts {
 struct LocalAttempt {
     launcher: NodeId,
     user: Arc<UserAccount>,
+    /// The id that names the job's images.
+    storage: CallId,
     /// The number of ranks that were placed here.
     expected: usize,
     ranks: BTreeMap<u32, PausableRank>,
@@ -92,14 +94,22 @@ impl Jobs {
     ) -> Arc<RankPause> {
         let world = WorldId { world: assignment.world, attempt: assignment.attempt };
         let (launcher, rank, user) = (call.launcher, assignment.rank, &task.call.key.user);
-        let source =
-            RankImageSource { jobs: self.clone(), launcher, user: user.clone(), world, rank };
+        let storage = task.call.entry.settings.job_storage.unwrap_or(world.world);
+        let source = RankImageSource {
+            jobs: self.clone(),
+            launcher,
+            user: user.clone(),
+            storage,
+            world,
+            rank,
+        };
         let restored = RestoredBaseline::default();
         let image = (start == RankStart::Restored).then(|| source.into_image(restored.clone()));
         let pause = RankPause::new(image);
         let new = || LocalAttempt {
             launcher,
             user: self.calls.accounts.user(user),
+            storage,
             expected: assignment.nodes.iter().filter(|node| **node == self.calls.node.me).count(),
             ranks: BTreeMap::new(),
             baselines: HashMap::new(),
@@ -173,7 +183,7 @@ impl Jobs {
             CheckpointStep::Stop(order) => {
                 CheckpointReply::Stopping(worlds.stop_ranks(world, &order))
             }
-            CheckpointStep::Capture(order) => attempt.capture(self, (job, id), order),
+            CheckpointStep::Capture(order) => attempt.capture(self, id, order),
             CheckpointStep::Store => attempt.store(self),
             CheckpointStep::Release => {
                 worlds.release_ranks(world, id.round.into());
@@ -231,7 +241,7 @@ impl LocalAttempt {
     fn capture(
         &mut self,
         jobs: &Arc<Jobs>,
-        (job, id): (CallId, CheckpointId),
+        id: CheckpointId,
         order: CaptureOrder,
     ) -> CheckpointReply {
         match &self.stage {
@@ -253,7 +263,8 @@ impl LocalAttempt {
             let baseline = baseline.cloned().unwrap_or_default();
             (rank.clone(), ImageEncoder::new(id, *number, order.key, baseline))
         });
-        let work = capture_ranks(jobs.clone(), self.user.clone(), job, ranks.collect(), order);
+        let work =
+            capture_ranks(jobs.clone(), self.user.clone(), self.storage, ranks.collect(), order);
         self.stage = RoundStage::Capturing(jobs.spawn_step(work.boxed()));
         CheckpointReply::Pending
     }
@@ -286,14 +297,14 @@ fn unsaved(rank: u32, cause: impl std::fmt::Display) -> CheckpointError {
 async fn capture_ranks(
     jobs: Arc<Jobs>,
     user: Arc<UserAccount>,
-    job: CallId,
+    storage: CallId,
     ranks: Vec<(PausableRank, ImageEncoder)>,
     order: CaptureOrder,
 ) -> Result<LocalCapture, CheckpointError> {
     let services = jobs.services().map_err(|error: CallError| CheckpointError(error.detail))?;
     let timeout = Duration::from_millis(order.stop_timeout_ms);
     let stopped = try_join_all(ranks.iter().map(|(rank, _)| rank.stop(timeout))).await?;
-    let images = JobImages { job: services.store.job(user.name.as_str(), job), key: order.key };
+    let images = JobImages { job: services.store.job(user.name.as_str(), storage), key: order.key };
     let captures = ranks.into_iter().zip(&stopped).map(|((local, encoder), stopped)| {
         let (rank, images, spill) = (local.call.rank, &images, (&*services.spill, &user.spilled));
         async move {

@@ -112,6 +112,7 @@ impl Jobs {
         let reply = match request {
             CheckpointRequest::Step(id, step) => Some(self.on_step((from, job), id, step)),
             CheckpointRequest::Suspend(id) => state.map(|state| state.suspend(id)),
+            CheckpointRequest::Save(id) => state.map(|state| state.save(id)),
             CheckpointRequest::Open { attempt, rank } => {
                 let is_host = run.as_ref().is_some_and(|run| run.runs_rank_on(rank, from));
                 state.filter(|_| is_host).and_then(|state| state.open(attempt, rank))

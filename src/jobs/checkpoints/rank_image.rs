@@ -9,7 +9,7 @@ use faasm_job_store::{
     ImageBaseline, ImageIndex, ImageSection, JobImages, SEGMENT_BYTES, byte_section,
 };
 use faasm_types::errno::{CallError, Errno};
-use faasm_types::id::{Name, NodeId};
+use faasm_types::id::{CallId, Name, NodeId};
 use faasm_util::clock;
 use faasm_wire::jobs::checkpoints::{
     CheckpointError, CheckpointId, CheckpointReply, CheckpointRequest,
@@ -47,6 +47,8 @@ pub struct RankImageSource {
     pub jobs: Arc<Jobs>,
     pub launcher: NodeId,
     pub user: Name,
+    /// The id that names the job's images.
+    pub storage: CallId,
     pub world: WorldId,
     pub rank: u32,
 }
@@ -81,14 +83,15 @@ impl RankImageSource {
     }
 
     async fn open(self) -> Result<(JobImages, ImageIndex, CheckpointId), CallError> {
-        let Self { jobs, launcher, user, world: WorldId { world: call, attempt }, rank } = self;
+        let Self { jobs, launcher, user, storage, world: WorldId { world: call, attempt }, rank } =
+            self;
         let deadline = clock::now() + OPEN_TIMEOUT;
         while clock::now() < deadline {
             let request = CheckpointRequest::Open { attempt, rank };
             let reply = jobs.checkpoint_request(launcher, call, request).await;
             if let CheckpointReply::Opened(key, part) = reply {
                 let images =
-                    JobImages { job: jobs.services()?.store.job(user.as_str(), call), key };
+                    JobImages { job: jobs.services()?.store.job(user.as_str(), storage), key };
                 let index = images.index(part).await?;
                 return Ok((images, index, part.checkpoint));
             }

@@ -236,7 +236,7 @@ impl CheckpointRound<'_, '_> {
         let (index, baseline) = (own.index, own.baseline.clone());
         summary.written_bytes =
             ranks.iter().map(|it| it.bytes).fold(own.bytes(), u64::saturating_add);
-        let available = services.store.available_bytes(&images.job).await?;
+        let available = self.storage.available_bytes(summary.written_bytes).await?;
         check_quota(&ranks, summary.written_bytes, available)?;
         let timeout = STEP_TIMEOUT + Duration::from_secs(summary.written_bytes / MIN_THROUGHPUT);
         self.step(CheckpointStep::Store, timeout).await?;
@@ -272,7 +272,7 @@ impl CheckpointRound<'_, '_> {
     /// Ranks have no timeout of their own, so this continues until the attempt ends.
     async fn abandon(&self) {
         while let Err(error) = self.step(CheckpointStep::Abandon, STEP_TIMEOUT).await {
-            tracing::warn!(job = %self.storage.images.job.call, %error, "failed to release ranks");
+            tracing::warn!(job = %self.run.call, %error, "failed to release ranks");
             tokio::time::sleep(EXIT_GRACE).await;
         }
     }
@@ -283,7 +283,7 @@ impl CheckpointRound<'_, '_> {
         step: CheckpointStep,
         timeout: Duration,
     ) -> Result<Vec<CheckpointReply>, CheckpointError> {
-        let (job, step, deadline) = (self.storage.images.job.call, &step, clock::now() + timeout);
+        let (job, step, deadline) = (self.run.call, &step, clock::now() + timeout);
         let replies = self.nodes.iter().copied().map(|node| async move {
             let mut backoff = Backoff::new(POLL_BACKOFF.0, POLL_BACKOFF.1);
             while clock::now() < deadline {

@@ -11,6 +11,7 @@ use faasm_wire::jobs::checkpoints::{CheckpointHistory, CheckpointReply, Departur
 use parking_lot::Mutex;
 
 use super::schedule::CheckpointSchedule;
+use crate::CheckpointOptions;
 
 pub struct JobCheckpoints {
     pub history: Mutex<CheckpointHistory>,
@@ -30,8 +31,8 @@ pub(super) struct RestoredImages {
 }
 
 impl JobCheckpoints {
-    pub fn new(every_ms: u64) -> Self {
-        let history = Mutex::new(CheckpointHistory { every_ms, ..Default::default() });
+    pub fn new(CheckpointOptions { every_ms, storage }: CheckpointOptions) -> Self {
+        let history = Mutex::new(CheckpointHistory { every_ms, storage, ..Default::default() });
         let schedule = Mutex::new(CheckpointSchedule::new(every_ms));
         let (interruption, restored, printed) = Default::default();
         Self { history, interruption, schedule, restored, printed }
@@ -54,6 +55,14 @@ impl JobCheckpoints {
     pub(super) fn suspend(&self, request: u64) -> CheckpointReply {
         let error = self.schedule.lock().suspend(request);
         error.map_or(CheckpointReply::Pending, CheckpointReply::Failed)
+    }
+
+    pub(super) fn save(&self, request: u64) -> CheckpointReply {
+        match self.schedule.lock().save(request) {
+            None => CheckpointReply::Pending,
+            Some(Ok(())) => CheckpointReply::Done,
+            Some(Err(error)) => CheckpointReply::Failed(error),
+        }
     }
 
     pub(super) fn open(&self, attempt: u32, rank: u32) -> Option<CheckpointReply> {

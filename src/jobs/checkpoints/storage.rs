@@ -6,14 +6,17 @@ use std::time::Duration;
 use faasm_blobs::BlobError;
 use faasm_calls::spec::CallSpec;
 use faasm_cipher::CipherKey;
-use faasm_job_store::{ImageBaseline, JobHeader, JobImages, JobStoreError, StoredJob};
+use faasm_job_store::{
+    CheckpointRetention, ImageBaseline, JobHeader, JobImages, JobStoreError, StoredJob, USAGE_DELAY,
+};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::FunctionKey;
 use faasm_util::clock;
 use faasm_wire::function::{FunctionEntry, StoredBlob};
 use faasm_wire::jobs::checkpoints::{
-    CheckpointError, CheckpointEventKind, CheckpointId, ImagePart, RankStart,
+    CheckpointError, CheckpointEventKind, CheckpointHistory, CheckpointId, ImagePart, RankStart,
 };
+use faasm_wire::protocol::PROTOCOL_0_5;
 
 use super::CheckpointServices;
 use super::manifest::LauncherImage;
@@ -91,9 +94,9 @@ impl<'a> AttemptStorage<'a> {
         spec: &CallSpec,
         attempt: u32,
     ) -> Result<(Self, Option<LauncherImage>), CallError> {
-        let job = services.store.job(spec.key.user.as_str(), spec.call);
-        let every_ms = state.history.lock().every_ms;
-        let header = match job.claim(attempt).await? {
+        let CheckpointHistory { every_ms, storage, .. } = *state.history.lock();
+        let job = services.store.job(spec.key.user.as_str(), storage.unwrap_or(spec.call));
+        let header = match job.claim(spec.call, attempt).await? {
             Some(header) => header,
             None => services.create_header(&job, attempt, &spec.entry, every_ms).await?,
         };
@@ -116,6 +119,7 @@ impl<'a> AttemptStorage<'a> {
         version.module = self.header.module;
         (version.settings.image, version.settings.rank_start) = (None, Some(start));
         version.settings.image_key.clear();
+        version.settings.job_storage = self.header.history.storage;
         version.into_entry()
     }
 
@@ -133,6 +137,9 @@ impl<'a> AttemptStorage<'a> {
     ) -> Result<(), JobStoreError> {
         let mut header = self.header.clone();
         change(&mut header);
+        if self.services.consensus.cluster_version().allows(PROTOCOL_0_5) {
+            header.retention = header.retention.max(CheckpointRetention::AfterFailure);
+        }
         self.images.job.update(&header).await?;
         self.header = header;
         self.publish_history();
@@ -151,6 +158,18 @@ impl<'a> AttemptStorage<'a> {
 
     fn publish_history(&self) {
         self.state.history.lock().clone_from(&self.header.history);
+    }
+
+    /// The bytes of the quota that new images may take. If that is less than `needed`, the checkpoints
+    /// of failed jobs are deleted first.
+    pub async fn available_bytes(&self, needed: u64) -> Result<u64, JobStoreError> {
+        let (store, job) = (&self.services.store, &self.images.job);
+        let mut available = store.available_bytes(job).await?;
+        while available < needed && store.evict_kept(job, needed - available).await? {
+            tokio::time::sleep(USAGE_DELAY).await;
+            available = store.available_bytes(job).await?;
+        }
+        Ok(available)
     }
 
     /// Deletes all other checkpoints up to this round. The last update must have succeeded.

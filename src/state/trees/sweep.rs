@@ -25,8 +25,8 @@ use crate::stream::GlobalValue;
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Returns whether a job is still known. If it is not, its files can no longer be requested.
-pub type JobExistsCheck = Box<dyn Fn(CallId) -> BoxFuture<'static, bool> + Send + Sync>;
+/// Returns whether a user's job is still known. If it is not, its files can no longer be requested.
+pub type JobExistsCheck = Box<dyn Fn(String, CallId) -> BoxFuture<'static, bool> + Send + Sync>;
 
 /// The values that a user's tree references.
 struct NeededValues {
@@ -104,7 +104,9 @@ impl TreeSweep {
             let Some(job) = job else { return true };
             return match jobs.entry(job) {
                 Entry::Occupied(known) => *known.get(),
-                Entry::Vacant(vacant) => *vacant.insert((self.job_exists)(job).await),
+                Entry::Vacant(vacant) => {
+                    *vacant.insert((self.job_exists)(key.user.clone(), job).await)
+                }
             };
         }
         let Some(value) = TreeValue::parse(value).filter(|_| tree == HOME) else { return true };

@@ -2,7 +2,8 @@
 //! history that a job's record shows. All of it requires protocol version 13.
 
 use faasm_cipher::CipherKey;
-use faasm_types::id::NodeId;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{CallId, NodeId};
 use rkyv::Archive;
 use serde::{Deserialize, Serialize};
 
@@ -83,6 +84,9 @@ pub enum CheckpointRequest {
     Suspend(u64),
     /// To a node of ranks.
     Step(CheckpointId, CheckpointStep),
+    /// To the launcher, since protocol version 14: takes a checkpoint, after which the job continues.
+    /// The number identifies the client's request.
+    Save(u64),
 }
 
 /// What the nodes of a job's ranks do for a checkpoint, in order.
@@ -158,6 +162,15 @@ pub struct CheckpointHistory {
     pub attempt: Option<u32>,
     /// Whether the job waits for `faasm resume`. It is computed for each lookup.
     pub suspended: bool,
+    /// Whether the job has failed, and another can continue from `last`. It is computed for each lookup.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub kept: bool,
+    /// The job that continues this one from its last checkpoint. It is computed for each lookup.
+    #[serde(with = "crate::optional_call_id", skip_serializing_if = "Option::is_none")]
+    pub continued_by: Option<CallId>,
+    /// If this job continues others, the first of them, whose id names the images and the files.
+    #[serde(with = "crate::optional_call_id", skip_serializing_if = "Option::is_none")]
+    pub storage: Option<CallId>,
     /// The checkpoint from which the job would restart.
     pub last: Option<CheckpointSummary>,
     pub skipped: u32,
@@ -185,6 +198,7 @@ pub struct CheckpointSummary {
     /// The length of the job's log.
     pub log_offset: u64,
     /// Whether the log has all the output so far. Version 0.4 omits this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub log_complete: bool,
     /// After a restart, the client must send its stdin again from this offset.
     pub stdin_offset: u64,
@@ -242,6 +256,13 @@ impl CheckpointHistory {
             let older = &self.events[..MAX_CHECKPOINT_EVENTS / 2];
             self.events.remove(older.iter().position(|it| it.rollback().is_none()).unwrap_or(0));
         }
+    }
+
+    /// Fails if another job has taken over this one's files.
+    pub fn check_not_continued(&self) -> Result<(), CallError> {
+        let Some(next) = self.continued_by else { return Ok(()) };
+        let detail = format!("job {next} continues this job, and now has its files");
+        Err(CallError::new(Errno::NoEnt, detail))
     }
 
     /// Where a reader continues in the current log, if it has read `offset` bytes of `attempt`'s.

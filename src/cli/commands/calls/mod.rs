@@ -143,6 +143,8 @@ pub struct RetryArgs {
 /// Arguments of `faasm cancel`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
+This discards the checkpoints of a job, also the one that a failed job has kept.
+
 Example:
   faasm cancel 0123456789abcdef0123456789abcdef")]
 pub struct CancelArgs {
@@ -253,7 +255,10 @@ pub fn cancel(globals: &GlobalArgs, args: &CancelArgs) -> CliResult<()> {
         Some(error) => error.code.clone(),
         None => format!("result {}", or_dash(ended.result)),
     };
-    let text = format!("Call {} has already completed with {outcome}", args.call);
+    let mut text = format!("Call {} has already completed with {outcome}", args.call);
+    if ended.checkpoints.as_ref().is_some_and(|history| history.kept) {
+        text += "; its checkpoint was discarded";
+    }
     out::report(globals, &cancelled, text)
 }
 

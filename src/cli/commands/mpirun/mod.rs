@@ -90,6 +90,7 @@ The exit code is 0 if all ranks exit with 0. Otherwise it is the code of the fir
 or the code passed to MPI_Abort. It is 125 if output files could not be retrieved. If this command
 exits early, the job is cancelled; on SIGINT, SIGTERM or SIGHUP, its files are retrieved first.
 A job with checkpoints outlives this command, unless SIGINT or SIGTERM cancels it while it runs.
+After SIGTERM, a timeout or a failure, `faasm resume --from-checkpoint` continues it.
 
 Use --in-place or --save to download the files that the ranks wrote. Otherwise they stay on the
 cluster for 10 minutes, or for a day with checkpoints, and a message says how to download them.
@@ -462,7 +463,10 @@ fn supervise(globals: &GlobalArgs, args: &MpirunArgs, job: StartedJob) -> CliRes
         let files = FileRetrieval { client: &client, record: &record, workdir: &workdir, save };
         let retrieved = retry_during_outage(max_outage, || files.run());
         let has_results = has_all_files || (has_checkpoints && record.output_bytes > 0);
-        if has_results && retrieved.is_ok() {
+        // A checkpoint needs the cluster's copy.
+        let is_kept =
+            record.checkpoints.as_ref().is_some_and(|it| it.kept || it.continued_by.is_some());
+        if has_results && retrieved.is_ok() && !is_kept {
             files.free_cluster_copy();
         }
         retrieved.map_err(|error| files.explain(error))
@@ -470,6 +474,7 @@ fn supervise(globals: &GlobalArgs, args: &MpirunArgs, job: StartedJob) -> CliRes
         job_output::print_download_hint(&record);
         Ok(())
     };
+    out::checkpoints::kept_notice(&record).into_iter().for_each(out::note);
     let result = match (record.result, record.error) {
         (Some(result), _) => Ok(result),
         (None, _) if printed == Ok(PrintOutcome::StdoutClosed) && !has_checkpoints => Ok(0),

@@ -24,7 +24,7 @@ pub struct TerminationSignal(Arc<AtomicI32>);
 impl TerminationSignal {
     /// Handles SIGINT, SIGTERM and SIGHUP on a background thread. The first signal cancels `call`,
     /// and the second exits the process immediately. A job with a `history` of checkpoints is not
-    /// cancelled by SIGHUP, or while it is suspended.
+    /// cancelled by SIGHUP, or while it is suspended, and keeps a checkpoint after SIGTERM.
     pub fn watch(
         client: Arc<ClusterClient>,
         call: String,
@@ -67,10 +67,16 @@ impl TerminationSignal {
                     out::note(format_args!("faasm: detached; continue with `faasm resume {call}`"));
                     std::process::exit(SIGNAL_EXIT_BASE + number);
                 }
-                if has_checkpoints {
-                    out::note("faasm: cancelling the job and discarding its checkpoints");
-                }
-                std::thread::spawn(move || cancel(&client, &call));
+                let is_saved = has_checkpoints && number == SignalKind::terminate().as_raw_value();
+                std::thread::spawn(move || {
+                    if is_saved && save_and_cancel(&client, &call) {
+                        return;
+                    }
+                    if has_checkpoints {
+                        out::note("faasm: cancelling the job and discarding its checkpoints");
+                    }
+                    cancel(&client, &call);
+                });
                 std::process::exit(SIGNAL_EXIT_BASE + next_signal(&mut signals).await);
             });
         });
@@ -88,6 +94,23 @@ impl TerminationSignal {
 pub fn cancel(client: &ClusterClient, call: &str) {
     if let Err(error) = client.cancel_call(call) {
         out::note(format_args!("faasm: error: failed to cancel the job: {error}"));
+    }
+}
+
+/// Cancels a job after a last checkpoint, which it keeps. Returns `false` if the cluster does not support
+/// that, because it runs version 0.4 or has not finalized its upgrade.
+fn save_and_cancel(client: &ClusterClient, call: &str) -> bool {
+    out::note("faasm: taking a checkpoint, and then cancelling the job");
+    match client.cancel_keeping_checkpoint(call) {
+        Ok(_) => true,
+        Err(error) if matches!(error.code(), Some("FAASM_ENOSYS" | "FAASM_EINVAL")) => {
+            out::note(format_args!("faasm: warning: failed to keep the checkpoint: {error}"));
+            false
+        }
+        Err(error) => {
+            out::note(format_args!("faasm: error: failed to cancel the job: {error}"));
+            true
+        }
     }
 }
 

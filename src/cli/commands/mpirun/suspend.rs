@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::Args;
 use faasm_terminal::progress::Progress;
@@ -15,6 +16,8 @@ use super::stdin_replay::StdinReplay;
 use crate::client::ClusterClient;
 use crate::client::follow::{self, PrintOutcome};
 use crate::exit::CliResult;
+use crate::input::values::job_timeout;
+use crate::out::checkpoints;
 use crate::out::table::size;
 use crate::{GlobalArgs, out};
 
@@ -36,12 +39,22 @@ pub struct SuspendArgs {
 This prints the job's output from its last checkpoint on, and exits with the job's exit code. It
 also attaches to a job that is running or has completed. Interrupting it does not affect the job.
 
+A job that has failed, timed out or received SIGTERM keeps its last checkpoint as long as its record.
+With --from-checkpoint, a new job continues from there, and has an id of its own.
+
 Examples:
   faasm resume 0123456789abcdef0123456789abcdef --save results
-  faasm resume 0123456789abcdef0123456789abcdef --detach")]
+  faasm resume 0123456789abcdef0123456789abcdef --detach
+  faasm resume 0123456789abcdef0123456789abcdef --from-checkpoint --timeout 12h --save results")]
 pub struct ResumeArgs {
     /// Id of the job.
     call: CallId,
+    /// Continue a job that has failed, as a new job.
+    #[arg(long)]
+    from_checkpoint: bool,
+    /// Time limit for the new job [default: that of the failed job].
+    #[arg(long, value_name = "TIME", value_parser = job_timeout, requires = "from_checkpoint")]
+    timeout: Option<Duration>,
     /// Return at once instead of following the job.
     #[arg(short, long, conflicts_with_all = ["save", "stdin"])]
     detach: bool,
@@ -67,16 +80,29 @@ pub fn suspend(globals: &GlobalArgs, args: &SuspendArgs) -> CliResult<()> {
 
 /// Returns the job's exit code.
 pub fn resume(globals: &GlobalArgs, args: &ResumeArgs) -> CliResult<u8> {
-    let (client, call) = (ClusterClient::find(globals)?, args.call.to_string());
-    let mut record = client.call(&call)?;
+    let client = ClusterClient::find(globals)?;
+    let mut record = client.call(&args.call.to_string())?;
+    // A new job may have taken checkpoints by the time that this process follows it.
+    let known = record.checkpoints.clone().unwrap_or_default();
+    if args.from_checkpoint {
+        record = client.call(&client.continue_job(args.call, args.timeout)?.call)?;
+    }
+    let call = record.call.clone();
+    let is_continued = call != args.call.to_string();
+    if is_continued && !args.detach {
+        out::note(format_args!("faasm: continuing as job {call}"));
+    }
     // The job may have completed since its client detached.
     let is_done = record.phase == "done" && record.checkpoints.is_some();
-    let known = record.checkpoints.take().unwrap_or_default();
-    if !is_done || args.detach {
-        record = client.resume_job(args.call)?;
+    if !is_done || (args.detach && !is_continued) {
+        record = client.resume_job(&call)?;
     }
     if args.detach {
-        let done = if known.suspended { "Resumed" } else { "Already running:" };
+        let done = match (is_continued, known.suspended) {
+            (true, _) => "Continuing as",
+            (false, true) => "Resumed",
+            (false, false) => "Already running:",
+        };
         return out::report(globals, &record, format!("{done} {call}")).map(|()| 0);
     }
     if let Some(last) = known.last.filter(|last| !last.stdin_closed && !args.stdin && !is_done) {
@@ -108,5 +134,6 @@ pub fn resume(globals: &GlobalArgs, args: &ResumeArgs) -> CliResult<u8> {
         Some(directory) => job_output::save(&client, &call, directory)?,
         None => job_output::print_download_hint(&record),
     }
+    checkpoints::kept_notice(&record).into_iter().for_each(out::note);
     record.result.ok_or_else(|| follow::no_result_error("job", call, record.error))
 }
