@@ -38,6 +38,9 @@ Internal. The node adds these imports to a module with [threads](../internals/th
     "faasm:frames": """
 Internal. The node adds these imports to a module whose stacks it [saves and restores](../internals/unwinding.md).
 """,
+    "faasm:polls": """
+Internal. The node adds this import to the loops in which a rank can [stop](../internals/unwinding.md#polls).
+""",
 }
 
 INTRODUCTION = """

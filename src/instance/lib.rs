@@ -102,6 +102,7 @@ use tracing::Instrument;
 pub use activity::WaitKind;
 pub use bridges::{CallbackArgument, CallbackValues};
 use delivery::{RunningTask, failure};
+pub use faasm_rewrite::resumable::PollScope;
 pub use inspection::call::ThreadStack;
 pub use inspection::profile::ProfileSamples;
 pub use interruption::InterruptScope;
@@ -197,8 +198,12 @@ impl Functions {
     }
 
     /// Returns the form of a program that ranks with [checkpoints](checkpoint) run.
-    pub async fn resumable_module(&self, wasm: BlobHash) -> Result<bytes::Bytes, ModuleError> {
-        self.inner.runner.modules.resumable(wasm).await
+    pub async fn resumable_module(
+        &self,
+        wasm: BlobHash,
+        polls: PollScope,
+    ) -> Result<bytes::Bytes, ModuleError> {
+        self.inner.runner.modules.resumable(wasm, polls).await
     }
 
     /// Downloads and compiles a module ahead of its first call, and records its artifact.

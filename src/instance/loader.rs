@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_rewrite::resumable::PollScope;
 use faasm_rewrite::{ModuleProperties, make_resumable, rewrite};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{BlobHash, Name};
@@ -329,11 +330,21 @@ impl ModuleLoader {
         self.in_compiler_pool(bytes.len(), move || this.compile(wasm, &bytes)).await
     }
 
-    pub async fn resumable(&self, wasm: BlobHash) -> Result<Bytes, ModuleError> {
+    pub async fn resumable(&self, wasm: BlobHash, polls: PollScope) -> Result<Bytes, ModuleError> {
         let bytes = self.fetch_blob(wasm).await.map_err(unavailable)?;
-        self.in_compiler_pool(bytes.len(), move || match make_resumable(&bytes) {
-            Ok(resumable) => Ok(resumable.into()),
-            Err(error) => Err(ModuleError::Invalid(error.to_string())),
+        self.in_compiler_pool(bytes.len(), move || {
+            let resumable = match make_resumable(&bytes, polls) {
+                // The polls may push a function beyond a limit, and nobody has asked for them.
+                Err(error) if polls == PollScope::OuterLoops => make_resumable(
+                    &bytes,
+                    PollScope::None,
+                )
+                .inspect(|_| {
+                    tracing::warn!(%wasm, %error, "a program's ranks will stop only in MPI calls");
+                }),
+                resumable => resumable,
+            };
+            resumable.map(Bytes::from).map_err(|error| ModuleError::Invalid(error.to_string()))
         })
         .await
     }

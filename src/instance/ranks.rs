@@ -14,7 +14,7 @@ use faasm_wire::mpi::processes::{JobExpansion, ModuleFile, ProcessRequest, Proce
 use faasm_wire::mpi::{RankAssignment, WorldId};
 use futures_util::future::BoxFuture;
 
-use super::checkpoint::{RankPause, RankSaver};
+use super::checkpoint::{PollGate, RankPause, RankSaver};
 use super::task::{CallControl, CallTask};
 
 /// A rank's channel to its job's launcher, which starts ranks and keeps ports and service names.
@@ -78,6 +78,8 @@ pub struct AttachedRank {
     /// Set if its job has checkpoints. Its module must then be resumable.
     pub pause: Option<Arc<RankPause>>,
     pub saver: &'static dyn RankSaver,
+    /// Without one, its polls never stop.
+    pub gate: Option<Arc<dyn PollGate>>,
 }
 
 impl AttachedRank {

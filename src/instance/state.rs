@@ -124,8 +124,9 @@ impl InstanceState {
             // A client that follows the job receives the whole log.
             limits.log = limits.log.max(FunctionLimits::MIN_RANK_STREAM);
         }
-        let unwinder = AttachedRank::of(task)
-            .and_then(|rank| Some(ThreadUnwinder::new(rank.pause.clone()?, rank.saver)));
+        let unwinder = AttachedRank::of(task).and_then(|rank| {
+            Some(ThreadUnwinder::new(rank.pause.clone()?, rank.saver, rank.gate.clone()))
+        });
         let (mpi, local_ranks) = task.rank.take().map(AttachedRank::split).unzip();
         let has_more_body = task.host.endpoint().is_some_and(|it| it.request().has_more_body);
         let resources = CallResources {

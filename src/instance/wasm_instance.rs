@@ -440,8 +440,11 @@ fn new_store(module: &ReadyModule, state: InstanceState) -> Store<InstanceState>
     let mut window = StackWalkWindow::default();
     store.call_hook(move |mut context, transition| {
         inspection::thread::on_transition(&mut context, &mut window, transition);
-        if matches!(transition, CallHook::ReturningFromHost) && context.data().is_slice_over() {
-            preemption::exhaust_budgets(&mut context)?;
+        if matches!(transition, CallHook::ReturningFromHost) {
+            if context.data().is_slice_over() {
+                preemption::exhaust_budgets(&mut context)?;
+            }
+            crate::checkpoint::request_poll(&mut context)?;
         }
         let state = context.data();
         if matches!(transition, CallHook::ReturningFromWasm) && state.is_unwinding() {

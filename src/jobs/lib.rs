@@ -115,6 +115,9 @@ impl Jobs {
         if job.checkpoints.is_some() || job.retries.is_some() {
             self.check_restart_options_allowed()?;
         }
+        if job.checkpoints.is_some_and(|options| options.anywhere) {
+            self.check_finalized("a job cannot use --checkpoint-anywhere")?;
+        }
         if clock::remaining(spec.tree.deadline) > MAX_DEADLINE {
             self.check_finalized("a job cannot have a timeout above a day")?;
         }

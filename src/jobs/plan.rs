@@ -110,6 +110,9 @@ pub struct CheckpointOptions {
     /// The time from the end of one checkpoint to the start of the next. With 0, a job takes one
     /// only in order to be suspended or to move.
     pub every_ms: u64,
+    /// Whether ranks also stop in all loops, in sleeps and before collectives. Since protocol version 14.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub anywhere: bool,
     /// If the job continues others, the first of them, whose id names the images and the files. Since
     /// protocol version 14.
     #[serde(
@@ -118,13 +121,6 @@ pub struct CheckpointOptions {
         skip_serializing_if = "Option::is_none"
     )]
     pub storage: Option<CallId>,
-}
-
-impl CheckpointOptions {
-    /// The options of a job that starts from the beginning.
-    pub fn every(every_ms: u64) -> Self {
-        Self { every_ms, storage: None }
-    }
 }
 
 impl JobSpec {

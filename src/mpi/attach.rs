@@ -77,11 +77,13 @@ fn job_rank_state(
 fn attached(rank: MpiRank) -> Box<AttachedRank> {
     let local_ranks = u32::try_from(rank.endpoint.local_rank_count()).unwrap_or(u32::MAX);
     let module_file = rank.dynamic.spawned.as_ref().and_then(|spawned| spawned.process.module);
+    let gate = rank.endpoint.gate().clone();
     Box::new(AttachedRank {
         rank: Box::new(rank),
         local_ranks,
         module_file,
         saver: &MpiSaver,
+        gate: Some(gate),
         pause: None,
     })
 }

@@ -20,6 +20,11 @@ pub const PARTITIONS: u64 = 7 << KIND_SHIFT;
 /// all channel numbers, which have 32 bits.
 pub const FAILED_FLUSHES: u64 = PARTITIONS | (1 << (KIND_SHIFT - 1));
 
+/// The context of a communicator's stoppable barriers. That of its exchanges is even.
+pub fn stoppable_barriers(context: u64) -> u64 {
+    context | MEMBERS | 1
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -123,7 +123,7 @@ impl Records {
             Ok(None) | Err(JobStoreError::Corrupt(_)) => CheckpointHistory::default(),
             Err(error) => return Err(error.into()),
         };
-        let CheckpointOptions { every_ms, storage } = options;
+        let CheckpointOptions { every_ms, storage, .. } = options;
         let suspended = is_suspended(row);
         Ok(Some(Box::new(CheckpointHistory { every_ms, suspended, storage, ..history })))
     }

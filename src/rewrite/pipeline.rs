@@ -7,6 +7,7 @@ use wasmparser::ExternalKind;
 use crate::error::Result;
 use crate::index::ModuleIndex;
 use crate::libraries::{self, LibraryRequirements};
+use crate::resumable::PollScope;
 use crate::validation::validate;
 use crate::{
     bridges, lines, null_checks, pool_selection, preemption, pruning, resumable, snapshots,
@@ -26,6 +27,8 @@ pub struct ModuleProperties {
     is_from_c: bool,
     /// Whether it is the result of [`make_resumable`], whose passes must not be repeated.
     is_resumable: bool,
+    /// Matters only while a module is made resumable.
+    polls: PollScope,
 }
 
 /// The modules to which a pass applies.
@@ -59,7 +62,10 @@ const RESUMABLE_PASSES: &[(PassScope, Pass)] = &[
     (PassScope::All, INSPECT),
     (PassScope::All, BRIDGE_DIRECT_CALLS),
     (PassScope::Programs, PRUNE),
-    (PassScope::All, |module, found| resumable::prepare(module, found.is_from_c).map(Some)),
+    (PassScope::All, |module, found| {
+        resumable::prepare(module, found.is_from_c, found.polls).map(Some)
+    }),
+    (PassScope::All, |module, found| resumable::add_polls(module, found.polls)),
     (PassScope::All, |module, _| resumable::add_imports(module).map(Some)),
     (PassScope::All, |module, _| resumable::instrument(module).map(Some)),
 ];
@@ -88,22 +94,26 @@ const PASSES: &[(PassScope, Pass)] = &[
 /// Prepares an untrusted module for compilation. The caller must compile the result unchanged,
 /// which validates it again.
 pub fn rewrite(wasm: &[u8]) -> Result<(Vec<u8>, ModuleProperties)> {
-    run_passes(wasm, PASSES)
+    run_passes(wasm, PASSES, PollScope::None)
 }
 
 /// Returns the [resumable] form of an untrusted program, which is an input for [`rewrite`].
-pub fn make_resumable(wasm: &[u8]) -> Result<Vec<u8>> {
-    let (wasm, _) = run_passes(wasm, RESUMABLE_PASSES)?;
+pub fn make_resumable(wasm: &[u8], polls: PollScope) -> Result<Vec<u8>> {
+    let (wasm, _) = run_passes(wasm, RESUMABLE_PASSES, polls)?;
     // The added locals and globals may exceed a limit.
     validate(&wasm)?;
     Ok(wasm)
 }
 
-fn run_passes(wasm: &[u8], passes: &[(PassScope, Pass)]) -> Result<(Vec<u8>, ModuleProperties)> {
+fn run_passes(
+    wasm: &[u8],
+    passes: &[(PassScope, Pass)],
+    polls: PollScope,
+) -> Result<(Vec<u8>, ModuleProperties)> {
     // Otherwise pruning could hide an error, and an invalid index could refer to an added item.
     validate(wasm)?;
     let is_library = LibraryRequirements::parse(wasm).is_ok();
-    let mut found = ModuleProperties { is_library, ..ModuleProperties::default() };
+    let mut found = ModuleProperties { is_library, polls, ..ModuleProperties::default() };
     let skipped = if is_library { PassScope::Programs } else { PassScope::Libraries };
     let mut passes = passes.iter().filter(|(scope, _)| *scope != skipped).peekable();
     let translated = lines::translate_dwarf(&ModuleIndex::parse(wasm)?)?;
@@ -140,7 +150,8 @@ mod tests {
     fn output_hash(passes: &[(PassScope, Pass)]) -> String {
         let mut hasher = xxhash_rust::xxh3::Xxh3::new();
         for text in INPUTS {
-            let (wasm, found) = run_passes(&wat::parse_str(text).unwrap(), passes).unwrap();
+            let (wasm, found) =
+                run_passes(&wat::parse_str(text).unwrap(), passes, PollScope::None).unwrap();
             validate(&wasm).unwrap();
             hasher.update(&wasm);
             // An artifact records this too.

@@ -4,6 +4,7 @@ mod actors;
 mod checkpoints;
 mod endpoints;
 mod reservations;
+mod stop_points;
 mod terminal;
 mod typed;
 mod versions;

@@ -58,6 +58,8 @@ pub struct Ranks {
     pool: InstancePool,
     /// The input of each rank.
     pub input: Bytes,
+    /// Where the ranks of a job that is restored can stop.
+    pub polls: faasm::instance::PollScope,
     /// Set by `FAASM_MPI_RESTORES`.
     restores: Option<RestoreSchedule>,
     job: Mutex<CallId>,
@@ -113,7 +115,16 @@ impl Ranks {
         });
         let (placement, nodes, job) = (Placement::SharedMemory, Vec::new(), Mutex::new(CallId(0)));
         let (input, restores) = (Bytes::new(), RestoreSchedule::from_environment());
-        Self { placement, nodes, files: None, pool, job, input, restores }
+        Self {
+            placement,
+            nodes,
+            files: None,
+            pool,
+            job,
+            input,
+            polls: faasm::instance::PollScope::OuterLoops,
+            restores,
+        }
     }
 
     fn describe(&self, wasm: Bytes, args: &[&str]) -> CallDescription {

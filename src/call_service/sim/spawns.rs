@@ -81,8 +81,14 @@ impl RankProvider for SimWorlds {
             return Err(CallError::new(Errno::Io, "the rank started twice, or unannounced"));
         }
         let rank = Box::new(SimRank(is_initial.then_some(manager)));
-        let attached =
-            AttachedRank { rank, local_ranks: 1, module_file: None, pause: None, saver: &NoSaver };
+        let attached = AttachedRank {
+            rank,
+            local_ranks: 1,
+            module_file: None,
+            pause: None,
+            saver: &NoSaver,
+            gate: None,
+        };
         Ok((Box::new(attached), Arc::new(SilentProbe)))
     }
 

@@ -127,11 +127,11 @@ impl ClusterClient {
         &self,
         function: &FunctionKey,
         options: &MpiOptions<'_>,
-        every: Option<Duration>,
+        (every, is_anywhere): (Option<Duration>, bool),
         input: &[u8],
     ) -> CliResult<SubmittedView> {
         let req = with_idempotency_key(options.request(function)).query("async&checkpoint");
-        let req = req.duration("checkpoint_every", every);
+        let req = req.duration("checkpoint_every", every).flag("checkpoint_anywhere", is_anywhere);
         self.json(req.repetition(Repetition::KeyedCall).body(input))
     }
 

@@ -90,7 +90,7 @@ pub async fn invoke(
 const CALL_PARAMETERS: &str = "async, at, in, timeout, arg, env, policy, node, mpi, map_by, hosts, \
      tag_output, stdin, cpus, reserve_memory, memory_estimate, near, near_object, batch, actor, \
      must_exist, generation, \
-     checkpoint, checkpoint_every, retries";
+     checkpoint, checkpoint_every, checkpoint_anywhere, retries";
 
 /// `POST /v1/functions/{user}/{name}/call`: like [`invoke`], but 200 is always the output, and
 /// every error status has an error body.

@@ -28,6 +28,7 @@ pub struct JobParameters {
     tag_output: bool,
     stdin: bool,
     checkpoint: bool,
+    checkpoint_anywhere: bool,
     checkpoint_every_ms: Option<u64>,
     retries: Option<u32>,
 }
@@ -55,6 +56,7 @@ impl JobParameters {
             "tag_output" => self.tag_output = query::parse_bool(name, value)?,
             "stdin" => self.stdin = query::parse_bool(name, value)?,
             "checkpoint" => self.checkpoint = query::parse_bool(name, value)?,
+            "checkpoint_anywhere" => self.checkpoint_anywhere = query::parse_bool(name, value)?,
             "checkpoint_every" => {
                 let every = parse_duration(value).map_err(|error| invalid(error.to_string()))?;
                 if every.as_millis() == 0 || every > faasm_calls::MAX_JOB_DEADLINE {
@@ -72,11 +74,14 @@ impl JobParameters {
 
     /// Builds the job specification; `None` if the invocation is not an MPI job.
     pub fn into_spec(self, invoke: &InvokeRequest) -> Result<Option<JobSpec>, ApiError> {
-        let every_ms = self.checkpoint_every_ms.or(self.checkpoint.then_some(0));
-        let checkpoints = every_ms.map(CheckpointOptions::every);
+        let anywhere = self.checkpoint_anywhere;
+        let every_ms = self.checkpoint_every_ms.or((self.checkpoint || anywhere).then_some(0));
+        let checkpoints =
+            every_ms.map(|every_ms| CheckpointOptions { every_ms, anywhere, storage: None });
         let Some(ranks) = self.ranks else {
             if checkpoints.is_some() || self.retries.is_some() {
-                let reason = "checkpoint, checkpoint_every and retries require mpi=N";
+                let reason =
+                    "checkpoint, checkpoint_every, checkpoint_anywhere and retries require mpi=N";
                 return Err(ApiError::invalid(reason));
             }
             let has_placement = self.map_by.is_some() || !self.hosts.is_empty();
@@ -197,9 +202,16 @@ mod tests {
         };
         assert_eq!(job, Some(expected));
         assert_eq!(parse("timeout=365d&mpi=1").unwrap(), Some(JobSpec::with_ranks(1)));
-        for (query, every_ms) in [("checkpoint", 0), ("checkpoint_every=1m", 60_000)] {
+        for (query, every_ms, anywhere) in [
+            ("checkpoint", 0, false),
+            ("checkpoint_every=1m", 60_000, false),
+            ("checkpoint_anywhere", 0, true),
+        ] {
             let job = parse(&format!("mpi=2&retries=5&{query}")).unwrap().unwrap();
-            assert_eq!(job.checkpoints, Some(CheckpointOptions::every(every_ms)));
+            assert_eq!(
+                job.checkpoints,
+                Some(CheckpointOptions { every_ms, anywhere, storage: None })
+            );
             assert_eq!(job.retries, Some(5));
         }
     }

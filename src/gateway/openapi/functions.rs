@@ -139,6 +139,11 @@ fn invocation(operation: &mut OperationBuilder<'_>) {
         .query("stdin", Switch, "With `mpi`: stdin is sent while the job runs.")
         .query("checkpoint", Switch, "With `mpi`: allow the job to be suspended and moved.")
         .query("checkpoint_every", Time, "With `mpi`: also take checkpoints at this interval.")
+        .query(
+            "checkpoint_anywhere",
+            Switch,
+            "With `mpi`: ranks also stop in loops and collectives.",
+        )
         .query("retries", Number, "With `mpi`: how often to restart after the loss of a node.")
         .header("Idempotency-Key", "A retry with the same key returns the original result.")
         .header("traceparent", "W3C trace context: the call's spans join this trace.")

@@ -1,6 +1,6 @@
 //! Runs a thread of a rank with checkpoints: calls its entry point again whenever it has unwound.
 
-use faasm_rewrite::resumable::STATE_EXPORT;
+use faasm_rewrite::resumable::{ANYWHERE_EXPORT, POLL_EXPORT, STATE_EXPORT};
 use faasm_rewrite::{RED_ZONE, exports};
 use wasmtime::{Func, Instance, Result, Val, WasmParams, format_err};
 
@@ -8,6 +8,7 @@ use super::format::{SavedThread, ThreadHostState, deadline_after, time_until};
 use super::pause::StoppedThread;
 use super::restore::restore_rank;
 use super::save::save_rank;
+use super::unwinder::ThreadPolls;
 use crate::WaitKind;
 use crate::host::waits::block_state;
 use crate::image::InstanceGlobals;
@@ -61,7 +62,11 @@ impl WasmInstance {
             self.load_thread(&globals, saved)?;
             trigger.set(&mut self.store, Val::I32(1))?;
         }
-        self.store.data_mut().unwinder()?.trigger = Some(trigger);
+        let is_anywhere = self.module.module.get_export(ANYWHERE_EXPORT).is_some();
+        let is_requested = instance.get_global(&mut self.store, POLL_EXPORT);
+        let unwinder = self.store.data_mut().unwinder()?;
+        unwinder.trigger = Some(trigger);
+        unwinder.polls = is_requested.map(|is_requested| ThreadPolls { is_requested, is_anywhere });
         loop {
             self.call::<P, ()>(entry, parameters).await?;
             if !self.store.data().is_unwinding() {

@@ -1,6 +1,7 @@
 //! What a rank's job and the MPI implementation provide for its checkpoints.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use faasm_types::errno::CallError;
@@ -49,6 +50,23 @@ pub trait RankSaver: Send + Sync {
         state: &'a mut InstanceState,
         saved: Bytes,
     ) -> BoxFuture<'a, Result<(), CallError>>;
+
+    /// Whether the rank holds something that [`Self::save`] would reject, but that it may give up.
+    fn has_obstacle(&self, _state: &mut InstanceState) -> bool {
+        false
+    }
+}
+
+/// Lets a thread that is not in an MPI call take part in the stop of its rank.
+pub trait PollGate: Send + Sync {
+    /// Whether a thread should park at its next poll. This is cheap while there is no stop.
+    fn wants_poll(&self) -> bool;
+
+    /// Makes [`Self::wants_poll`] false for a while.
+    fn delay_polls(&self);
+
+    /// Completes when the thread may continue. The rank can count as stopped meanwhile.
+    fn park(self: Arc<Self>) -> BoxFuture<'static, ()>;
 }
 
 pub struct SavedMpi {

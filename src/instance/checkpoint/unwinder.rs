@@ -8,7 +8,7 @@ use faasm_wire::function::FunctionLimits;
 use tokio::time::Instant;
 use wasmtime::{Global, Linker, Result, Val, ensure, format_err};
 
-use super::interface::RankSaver;
+use super::interface::{PollGate, RankSaver};
 use super::pause::RankPause;
 use crate::host::imports;
 use crate::image::DamagedImage;
@@ -22,10 +22,20 @@ const FRAME_COPIES: u64 = 4;
 /// A live local takes at most twice its size in a frame.
 const MAX_FRAME_BYTES: u64 = 4 * FunctionLimits::MAX_STACK;
 
+/// The polls of one thread's instance.
+#[derive(Clone, Copy)]
+pub(super) struct ThreadPolls {
+    pub is_requested: Global,
+    pub is_anywhere: bool,
+}
+
 /// The state of one thread of a rank with checkpoints.
 pub struct ThreadUnwinder {
     pub pause: Arc<RankPause>,
     pub(super) saver: &'static dyn RankSaver,
+    pub(super) gate: Option<Arc<dyn PollGate>>,
+    /// `None` if the module has no polls, and during its instantiation.
+    pub(super) polls: Option<ThreadPolls>,
     /// The global that starts the unwinding. It is `None` during the instantiation, which the
     /// host would not repeat.
     pub(super) trigger: Option<Global>,
@@ -37,13 +47,27 @@ pub struct ThreadUnwinder {
 }
 
 impl ThreadUnwinder {
-    pub fn new(pause: Arc<RankPause>, saver: &'static dyn RankSaver) -> Box<Self> {
-        let (trigger, is_unwinding, frames, charges, wait_deadline) = Default::default();
-        Box::new(Self { pause, saver, trigger, is_unwinding, frames, charges, wait_deadline })
+    pub fn new(
+        pause: Arc<RankPause>,
+        saver: &'static dyn RankSaver,
+        gate: Option<Arc<dyn PollGate>>,
+    ) -> Box<Self> {
+        let (polls, trigger, is_unwinding, frames, charges, wait_deadline) = Default::default();
+        Box::new(Self {
+            pause,
+            saver,
+            gate,
+            polls,
+            trigger,
+            is_unwinding,
+            frames,
+            charges,
+            wait_deadline,
+        })
     }
 
     pub fn sibling(&self) -> Box<Self> {
-        Self::new(self.pause.clone(), self.saver)
+        Self::new(self.pause.clone(), self.saver, self.gate.clone())
     }
 }
 

@@ -99,7 +99,10 @@ impl RankFixture {
         });
         let text = format!(r#"(module {IMPORTS} {items} (func (export "_start") {start}))"#);
         let mut entry = world.module(&text);
-        let wasm = world.control.block_on(world.functions.resumable_module(entry.wasm)).unwrap();
+        let wasm = world
+            .control
+            .block_on(world.functions.resumable_module(entry.wasm, crate::PollScope::OuterLoops))
+            .unwrap();
         Arc::make_mut(&mut entry).wasm = BlobHash::of(&wasm);
         world.source.blobs.lock().insert(entry.wasm, wasm);
         Self { world, entry }
@@ -116,6 +119,7 @@ impl RankFixture {
             module_file: None,
             pause: Some(pause.clone()),
             saver: &FakeSaver,
+            gate: None,
         });
         (
             pause,

@@ -191,7 +191,11 @@ impl CheckpointRound<'_, '_> {
                 }
                 StopProgress::Pending(_) => {
                     let (delay, seconds) = (coordinator.delay(), timeout.as_secs());
-                    return Err(CheckpointError(format!("{delay} after {seconds} s")));
+                    let advice = match self.storage.state.options.anywhere {
+                        true => "",
+                        false => " (--checkpoint-anywhere lets ranks stop in more places)",
+                    };
+                    return Err(CheckpointError(format!("{delay} after {seconds} s{advice}")));
                 }
             }
         }

@@ -14,6 +14,7 @@ use super::schedule::CheckpointSchedule;
 use crate::CheckpointOptions;
 
 pub struct JobCheckpoints {
+    pub(super) options: CheckpointOptions,
     pub history: Mutex<CheckpointHistory>,
     /// Set if the attempt ends although the job has neither completed nor failed.
     pub interruption: OnceLock<JobInterruption>,
@@ -31,11 +32,12 @@ pub(super) struct RestoredImages {
 }
 
 impl JobCheckpoints {
-    pub fn new(CheckpointOptions { every_ms, storage }: CheckpointOptions) -> Self {
+    pub fn new(options: CheckpointOptions) -> Self {
+        let CheckpointOptions { every_ms, storage, .. } = options;
         let history = Mutex::new(CheckpointHistory { every_ms, storage, ..Default::default() });
         let schedule = Mutex::new(CheckpointSchedule::new(every_ms));
         let (interruption, restored, printed) = Default::default();
-        Self { history, interruption, schedule, restored, printed }
+        Self { options, history, interruption, schedule, restored, printed }
     }
 
     /// Counts output that has been added to the job's.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use faasm_blobs::BlobError;
 use faasm_calls::spec::CallSpec;
 use faasm_cipher::CipherKey;
+use faasm_instance::PollScope;
 use faasm_job_store::{
     CheckpointRetention, ImageBaseline, JobHeader, JobImages, JobStoreError, StoredJob, USAGE_DELAY,
 };
@@ -14,7 +15,7 @@ use faasm_types::id::FunctionKey;
 use faasm_util::clock;
 use faasm_wire::function::{FunctionEntry, StoredBlob};
 use faasm_wire::jobs::checkpoints::{
-    CheckpointError, CheckpointEventKind, CheckpointHistory, CheckpointId, ImagePart, RankStart,
+    CheckpointError, CheckpointEventKind, CheckpointId, ImagePart, RankStart,
 };
 use faasm_wire::protocol::PROTOCOL_0_5;
 
@@ -23,6 +24,7 @@ use super::manifest::LauncherImage;
 use super::modules::module_error;
 use super::placement::RankGroups;
 use super::state::JobCheckpoints;
+use crate::CheckpointOptions;
 
 /// How long storing the rewritten module may take.
 const MODULE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -45,6 +47,10 @@ fn key_context(job: &StoredJob) -> String {
 }
 
 impl CheckpointServices {
+    fn is_finalized(&self) -> bool {
+        self.consensus.cluster_version().allows(PROTOCOL_0_5)
+    }
+
     pub(super) async fn images(
         &self,
         job: StoredJob,
@@ -63,9 +69,15 @@ impl CheckpointServices {
         job: &StoredJob,
         attempt: u32,
         entry: &FunctionEntry,
-        every_ms: u64,
+        options: CheckpointOptions,
     ) -> Result<JobHeader, CallError> {
-        let module = self.functions.resumable_module(entry.wasm).await.map_err(module_error)?;
+        let polls = match (options.anywhere, self.is_finalized()) {
+            (true, _) => PollScope::Anywhere,
+            (false, true) => PollScope::OuterLoops,
+            (false, false) => PollScope::None,
+        };
+        let module =
+            self.functions.resumable_module(entry.wasm, polls).await.map_err(module_error)?;
         let (size, pins) = (module.len() as u64, self.blobs.pin([]));
         let stored = self.blobs.put_pinned(module, clock::now() + MODULE_TIMEOUT, &pins).await;
         let hash = stored.map_err(|error| {
@@ -76,7 +88,7 @@ impl CheckpointServices {
             CallError::new(code, format!("failed to store the program for checkpoints: {error}"))
         })?;
         let mut header = JobHeader::new(attempt, entry, StoredBlob { hash, size });
-        header.history.every_ms = every_ms;
+        header.history.every_ms = options.every_ms;
         if entry.settings.has_secrets() {
             let key = CipherKey::generate();
             header.key = Some(self.consensus.wrap_key(&key_context(job), &key).await?);
@@ -94,11 +106,11 @@ impl<'a> AttemptStorage<'a> {
         spec: &CallSpec,
         attempt: u32,
     ) -> Result<(Self, Option<LauncherImage>), CallError> {
-        let CheckpointHistory { every_ms, storage, .. } = *state.history.lock();
-        let job = services.store.job(spec.key.user.as_str(), storage.unwrap_or(spec.call));
+        let job =
+            services.store.job(spec.key.user.as_str(), state.options.storage.unwrap_or(spec.call));
         let header = match job.claim(spec.call, attempt).await? {
             Some(header) => header,
-            None => services.create_header(&job, attempt, &spec.entry, every_ms).await?,
+            None => services.create_header(&job, attempt, &spec.entry, state.options).await?,
         };
         let images = services.images(job, &header).await?;
         let saved = LauncherImage::load(&images, &header).await?;
@@ -137,7 +149,7 @@ impl<'a> AttemptStorage<'a> {
     ) -> Result<(), JobStoreError> {
         let mut header = self.header.clone();
         change(&mut header);
-        if self.services.consensus.cluster_version().allows(PROTOCOL_0_5) {
+        if self.services.is_finalized() {
             header.retention = header.retention.max(CheckpointRetention::AfterFailure);
         }
         self.images.job.update(&header).await?;

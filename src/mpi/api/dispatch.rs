@@ -15,12 +15,12 @@ use std::task::{Context, Poll};
 use faasm_instance::{Guest, InstanceState, checkpoint};
 use wasmtime::{Caller, FuncType, Linker, Val, ValType};
 
-use crate::abi::{self, AbiFunction, LP64_SUFFIX, PassingMode};
+use crate::abi::{self, AbiFunction, HandleKind, LP64_SUFFIX, PassingMode};
 use crate::api;
 use crate::api::context::CallContext;
 use crate::api::fast_path::FastPath;
 use crate::api::handler::{AsyncHandler, EndRequest, HandlerTable, MpiHandler, RemainingWork};
-use crate::api::parking::{self, CallAbandoned};
+use crate::api::parking::{self, BarrierUse, CallAbandoned};
 use crate::arguments::CallArguments;
 use crate::engine::RankRequest;
 use crate::error::{MpiError, Result};
@@ -54,7 +54,8 @@ pub fn link(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
         let handler = *handlers.get(function.base_name).expect("every function has a handler");
         let consistency = api::io::ConsistencyPoint::of(function.base_name);
         let class = parking::class_of(function.base_name);
-        let import = MpiImport { function, handler, consistency, class, is_lp64: false };
+        let barrier = BarrierUse::of(function.base_name);
+        let import = MpiImport { function, handler, consistency, class, barrier, is_lp64: false };
         for name in [function.name.to_owned(), format!("P{}", function.name)] {
             match import.handler {
                 MpiHandler::Time(time) => {
@@ -94,6 +95,7 @@ struct MpiImport {
     /// Which file writes must be flushed before the call.
     consistency: Option<api::io::ConsistencyPoint>,
     class: CallClass,
+    barrier: BarrierUse,
     /// Whether this is the import for programs whose pointers have 8 bytes.
     is_lp64: bool,
 }
@@ -239,8 +241,11 @@ impl MpiImport {
         if cx.state().has_checkpoints() && !cx.enter_gate(self.class) {
             return Box::new(self.complete_after_parking(cx, args));
         }
-        // Queued user-defined operations and file flushes come first, and may block.
-        if cx.rank().coll.queue.is_used() || self.must_publish(&mut cx) {
+        // Queued user-defined operations, file flushes and barriers come first, and may block.
+        if cx.rank().coll.queue.is_used()
+            || self.must_publish(&mut cx)
+            || self.barrier.applies(cx.state())
+        {
             return Box::new(self.complete_async(cx, args, None));
         }
         match self.try_complete(&mut cx, &args) {
@@ -289,6 +294,25 @@ impl MpiImport {
         })
     }
 
+    /// If the communicator is invalid, the handler reports that.
+    async fn start_after_barrier(
+        &self,
+        cx: &mut CallContext<'_>,
+        args: &CallArguments,
+    ) -> Result<CallProgress> {
+        api::lifecycle::check_callable(cx, self.function)?;
+        let handle = args.first_handle(self.function, HandleKind::Comm);
+        if let Ok(comm) = cx.rank().comm(handle.expect("a collective has a communicator"))
+            && api::p2p::has_stoppable_barriers(cx, &comm)
+        {
+            api::p2p::stoppable_barrier(cx, &comm).await?;
+            if self.barrier == BarrierUse::Instead {
+                return Ok(CallProgress::Done(0));
+            }
+        }
+        self.start(cx, args)
+    }
+
     async fn complete_after_parking(
         self,
         mut cx: CallContext<'_>,
@@ -316,7 +340,14 @@ impl MpiImport {
         {
             Box::pin(api::io::publish(&mut cx, point)).await;
         }
-        let result = match progress.map_or_else(|| self.start(&mut cx, &args), Ok) {
+        let progress = match progress {
+            Some(progress) => Ok(progress),
+            None if self.barrier.applies(cx.state()) => {
+                Box::pin(self.start_after_barrier(&mut cx, &args)).await
+            }
+            None => self.start(&mut cx, &args),
+        };
+        let result = match progress {
             Ok(CallProgress::Done(code)) => Ok(code),
             Ok(CallProgress::Request(request, end)) => {
                 let endpoint = cx.rank().endpoint.clone();

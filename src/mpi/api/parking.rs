@@ -9,9 +9,11 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::Poll;
 
+use faasm_instance::InstanceState;
 use futures_util::future::{Either, select};
 
 use crate::api::context::CallContext;
+use crate::api::handler::MpiHandler;
 use crate::engine::RankRequest;
 use crate::error::{MpiError, Result};
 use crate::stop::{CallClass, CallPhase, GatedCall};
@@ -52,6 +54,39 @@ pub fn class_of(function: &str) -> CallClass {
         CallClass::Synchronizing
     } else {
         CallClass::Plain
+    }
+}
+
+/// The use of a [stoppable barrier](super::p2p::stoppable_barrier) by an MPI function.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BarrierUse {
+    None,
+    /// It is `MPI_Barrier`.
+    Instead,
+    /// It is another blocking collective. Early ranks then wait where they can be saved, but no rank
+    /// returns early any more, so this is not the default.
+    Before,
+}
+
+impl BarrierUse {
+    pub fn of(function: &str) -> Self {
+        let is_blocking = |(name, handler): &(&str, MpiHandler)| {
+            *name == function && matches!(handler, MpiHandler::Start(_))
+        };
+        match function {
+            "MPI_Barrier" => Self::Instead,
+            _ if super::coll::TABLE.iter().any(is_blocking) => Self::Before,
+            _ => Self::None,
+        }
+    }
+
+    /// The module decides, because all ranks of a job have to agree, whatever the versions of their nodes.
+    pub fn applies(self, state: &InstanceState) -> bool {
+        match self {
+            Self::None => false,
+            Self::Instead => state.has_polls(),
+            Self::Before => state.stops_anywhere(),
+        }
     }
 }
 
@@ -170,8 +205,7 @@ impl CallContext<'_> {
 
     /// Tells the gate what keeps the rank from being saved, and returns whether anything does.
     fn report_obstacle(&mut self) -> bool {
-        let rank = self.rank();
-        let own = rank.p2p.checkpoint_obstacle().or_else(|| rank.rma.checkpoint_obstacle());
+        let own = self.rank().checkpoint_obstacle();
         let obstacle = own.map(str::to_owned).or_else(|| self.state().checkpoint_obstacle());
         let has_obstacle = obstacle.is_some();
         self.rank().endpoint.gate().rank().set_obstacle(obstacle);

@@ -49,6 +49,10 @@ impl RankSaver for MpiSaver {
     ) -> BoxFuture<'a, Result<(), CallError>> {
         Box::pin(restore(state, saved))
     }
+
+    fn has_obstacle(&self, state: &mut InstanceState) -> bool {
+        rank_of(state).checkpoint_obstacle().is_some()
+    }
 }
 
 fn rank_of(state: &mut InstanceState) -> &mut MpiRank {
@@ -109,6 +113,11 @@ impl From<InvalidImage> for CallError {
 }
 
 impl MpiRank {
+    /// What keeps the rank from being saved for now, as a predicate.
+    pub(super) fn checkpoint_obstacle(&self) -> Option<&'static str> {
+        self.p2p.checkpoint_obstacle().or_else(|| self.rma.checkpoint_obstacle())
+    }
+
     pub(crate) fn save(&self, image: &mut ImageWriter) {
         // No `..`: new state has to say how it is saved.
         #[rustfmt::skip]

@@ -362,7 +362,9 @@ impl RankWorld {
     }
 
     fn fail_revoked(self: &Arc<Self>, context: u64) {
-        self.fail_requests_in(|other| other & !1 == context & !1, c::MPIX_ERR_REVOKED);
+        let barriers = context_ids::stoppable_barriers(context);
+        let is_affected = |other| other & !1 == context & !1 || other == barriers;
+        self.fail_requests_in(is_affected, c::MPIX_ERR_REVOKED);
         self.collectives.fail_context(context | 1, c::MPIX_ERR_REVOKED);
     }
 

@@ -4,12 +4,20 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
+use std::time::{Duration, Instant};
 
-use faasm_wire::jobs::stop::{StopOrder, StopReport};
+use faasm_instance::checkpoint::PollGate;
+use faasm_wire::jobs::stop::{StopAdmission, StopOrder, StopReport};
+use futures_util::future::BoxFuture;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use super::rank::{CallClass, CallPhase, RankStop};
+
+/// How long a rank passes its polls after a stop has begun, or after it was admitted. Most ranks reach an
+/// MPI call meanwhile, where they hold up fewer others. It is below the coordinator's timeout for
+/// spinning ranks, whose admissions would keep renewing it.
+const POLL_DELAY: Duration = Duration::from_millis(200);
 
 /// It is aligned to prevent false sharing between ranks.
 #[derive(Debug, Default)]
@@ -29,6 +37,8 @@ struct GateState {
     wakers: Vec<(u64, Waker)>,
     /// The number of calls until the rank parks without an order, and a channel that closes then.
     trigger: Option<(u64, oneshot::Sender<()>)>,
+    /// From when on the rank parks at polls, during a stop.
+    polls_from: Option<Instant>,
 }
 
 impl StopGate {
@@ -48,14 +58,22 @@ impl StopGate {
 
     /// Applies an order, and adds the rank's state to its node's report.
     pub fn on_order(&self, order: &StopOrder, rank: u32, report: &mut StopReport) {
+        let is_admitted =
+            order.admission != StopAdmission::None || order.needed.binary_search(&rank).is_ok();
         self.update(|state| {
+            if is_admitted || state.polls_from.is_none() {
+                state.polls_from = Some(Instant::now() + POLL_DELAY);
+            }
             state.rank.on_order(rank, order);
             state.rank.report(rank, report);
         });
     }
 
     pub fn release(&self) {
-        self.update(|state| state.rank.release());
+        self.update(|state| {
+            state.rank.release();
+            state.polls_from = None;
+        });
     }
 
     /// Makes the rank park at a later call, and drop the sender then.
@@ -88,7 +106,7 @@ impl StopGate {
     fn update(&self, change: impl FnOnce(&mut GateState)) {
         let mut state = self.state.lock();
         change(&mut state);
-        let GateState { rank, wakers, trigger } = &mut *state;
+        let GateState { rank, wakers, trigger, polls_from: _ } = &mut *state;
         self.is_mandatory.store(rank.is_stopping() || trigger.is_some(), Ordering::Relaxed);
         let can_act = |(id, _): &mut (u64, Waker)| match rank.call(*id).phase {
             CallPhase::Active => rank.is_stoppable(),
@@ -97,6 +115,44 @@ impl StopGate {
         let woken: Vec<_> = wakers.extract_if(.., can_act).collect();
         drop(state);
         woken.into_iter().for_each(|(_, waker)| waker.wake());
+    }
+}
+
+impl PollGate for StopGate {
+    fn wants_poll(&self) -> bool {
+        if !self.is_mandatory() {
+            return false;
+        }
+        let state = self.state.lock();
+        !state.rank.is_catching_up() && state.polls_from.is_some_and(|from| from <= Instant::now())
+    }
+
+    fn delay_polls(&self) {
+        if let Some(from) = &mut self.state.lock().polls_from {
+            *from = Instant::now() + POLL_DELAY;
+        }
+    }
+
+    /// A poll parks like a plain MPI call.
+    fn park(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        self.rank().set_obstacle(None);
+        let (call, may_proceed) = self.enter("a loop", CallClass::Plain, false);
+        let poll = OpenPoll(call);
+        Box::pin(async move {
+            if !may_proceed {
+                poll.0.proceed().await;
+            }
+            drop(poll);
+        })
+    }
+}
+
+/// Leaves the gate when it is dropped.
+struct OpenPoll(GatedCall);
+
+impl Drop for OpenPoll {
+    fn drop(&mut self) {
+        self.0.clone().leave();
     }
 }
 
@@ -158,5 +214,41 @@ impl GatedCall {
         }
         state.wakers.push((self.id, task.waker().clone()));
         Poll::Pending
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    fn order(needed: &[u32]) -> StopOrder {
+        let (targets, backlogs) = Default::default();
+        StopOrder {
+            stop: 1,
+            targets,
+            admission: StopAdmission::None,
+            needed: needed.to_vec(),
+            backlogs,
+        }
+    }
+
+    fn is_stopped_after(gate: &StopGate, order: &StopOrder) -> bool {
+        let mut report = StopReport::default();
+        gate.on_order(order, 0, &mut report);
+        report.delay.is_none()
+    }
+
+    #[test]
+    fn a_rank_parks_at_a_poll_after_a_delay_and_computes_again_if_it_is_needed() {
+        let gate = Arc::new(StopGate::default());
+        assert!(!is_stopped_after(&gate, &order(&[])) && !gate.wants_poll());
+        std::thread::sleep(POLL_DELAY);
+        assert!(gate.wants_poll());
+        let mut parked = gate.clone().park();
+        assert!((&mut parked).now_or_never().is_none() && is_stopped_after(&gate, &order(&[1])));
+        assert!(!is_stopped_after(&gate, &order(&[0])));
+        assert!(parked.now_or_never().is_some() && !gate.wants_poll());
     }
 }

@@ -1,7 +1,7 @@
 //! A rank's side of the protocol that stops a job for a checkpoint.
 //! [`StopCoordinator`](faasm_instance::checkpoint::StopCoordinator) is the launcher's side.
 //!
-//! A rank has stopped when it is parked before an MPI call, or sleeps in a call that can be
+//! A rank has stopped when it is parked before an MPI call or at a poll, or sleeps in a call that can be
 //! repeated, such as a receive. It is never saved inside a collective.
 //!
 //! | module | responsibility |

@@ -168,7 +168,7 @@ impl RankStop {
         self.calls.iter_mut().find(|call| call.id == id).expect("a call is open until it leaves")
     }
 
-    fn is_catching_up(&self) -> bool {
+    pub fn is_catching_up(&self) -> bool {
         self.lagging_clocks > 0 || self.allowance > 0
     }
 

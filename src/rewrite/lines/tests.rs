@@ -105,7 +105,7 @@ fn every_instruction_keeps_its_line_through_all_passes() {
         CustomSection { name: crate::exports::NULL_CHECKS_SECTION.into(), data: [][..].into() }
             .append_to(&mut wasm);
         let wasm = with_dwarf(wasm);
-        for input in [make_resumable(&wasm).unwrap(), wasm] {
+        for input in [make_resumable(&wasm, crate::resumable::PollScope::Anywhere).unwrap(), wasm] {
             for (value, lines) in lines_at_marks(&rewrite(&input).unwrap().0) {
                 let expected = match value {
                     MARK => {

@@ -29,8 +29,8 @@ pub struct FunctionInstrumenter<'a> {
     pub wasm: &'a [u8],
     pub layout: Layout,
     pub calls: CallCosts<'a>,
-    /// The global of a resumable module that is set only while its stack moves.
-    pub unwinding: Option<u32>,
+    /// The globals of a resumable module that are set only for a checkpoint.
+    pub unwinding: [Option<u32>; 2],
 }
 
 struct Safepoint {
@@ -104,7 +104,7 @@ impl FunctionInstrumenter<'_> {
             }
             if let [.., (Operator::GlobalGet { global_index }, _), (Operator::If { .. }, _)] =
                 instructions[..=position]
-                && self.unwinding == Some(global_index)
+                && self.unwinding.contains(&Some(global_index))
             {
                 result.hints.push(unlikely_after(patch.replace(*at..*at)?));
             }

@@ -13,7 +13,7 @@ use crate::editor::ModuleEditor;
 use crate::error::{Result, RewriteError};
 use crate::exports::GENERATED_PREFIX;
 use crate::index::ModuleIndex;
-use crate::resumable::STATE_EXPORT;
+use crate::resumable::{POLL_EXPORT, STATE_EXPORT};
 use crate::validation::validate;
 
 /// Returns the module with safepoints, or `None` if it has no code. Fails if it is invalid.
@@ -29,7 +29,8 @@ pub fn add_safepoints(module: &ModuleIndex<'_>) -> Result<Option<Vec<u8>>> {
     }
     let layout = Layout::new(module);
     let calls = CallCosts::new(module.imported_functions, &module.bodies)?;
-    let unwinding = module.export(STATE_EXPORT, wasmparser::ExternalKind::Global);
+    let unwinding =
+        [STATE_EXPORT, POLL_EXPORT].map(|it| module.export(it, wasmparser::ExternalKind::Global));
     let instrumenter = FunctionInstrumenter { wasm: module.wasm, layout, calls, unwinding };
     let indices = module.imported_functions..u32::try_from(module.functions.len())?;
     let functions = indices.clone().into_par_iter().zip(&module.bodies);

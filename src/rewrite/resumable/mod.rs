@@ -4,8 +4,8 @@
 //! locals that are live at each call, and it jumps to that call instead of skipping the code before
 //! it. A loop in which nothing can stop is left unchanged.
 //!
-//! A *stop point* is an MPI call or a wait for another thread, and a *site* is a call that may reach
-//! one. To unwind, the host sets the global [`STATE_EXPORT`] and returns from a stop point. Each
+//! A *stop point* is an MPI call, a wait for another thread or a poll, and a *site* is a call that may
+//! reach one. To unwind, the host sets the global [`STATE_EXPORT`] and returns from a stop point. Each
 //! function then passes its frame to the host and returns. To rewind, the host calls the same entry
 //! point while the global is set. Each function takes its frame back and repeats its call, and the
 //! last one clears the global and repeats the stop point with its original arguments.
@@ -16,6 +16,7 @@
 //!
 //! | file | responsibility |
 //! |---|---|
+//! | `polls` | which loops get a stop point |
 //! | `sites` | which calls may stop |
 //! | `reader`, `plan` | where a function is entered again |
 //! | `liveness` | which locals it needs there |
@@ -27,6 +28,7 @@ mod frames;
 mod liveness;
 mod passes;
 mod plan;
+mod polls;
 mod reader;
 mod sites;
 #[cfg(test)]
@@ -34,6 +36,8 @@ mod tests;
 mod writer;
 
 pub(crate) use passes::{add_imports, instrument, prepare};
+pub(crate) use polls::add_polls;
+pub use sites::PollScope;
 
 // Stored modules contain these names, so they never change.
 
@@ -44,5 +48,12 @@ pub const PUSH_IMPORT: &str = "push";
 pub const POP_IMPORT: &str = "pop";
 /// An `i32` global that is zero unless the stack is being unwound or rewound.
 pub const STATE_EXPORT: &str = "faasm.frames.state";
+pub const POLL_MODULE: &str = "faasm:polls";
+/// A stop point without arguments, which a loop calls while [`POLL_EXPORT`] is set.
+pub const POLL_IMPORT: &str = "poll";
+/// An `i32` global. The modules that version 0.4 has stored lack it.
+pub const POLL_EXPORT: &str = "faasm.polls.requested";
+/// Marks a module with [`PollScope::Anywhere`].
+pub const ANYWHERE_EXPORT: &str = "faasm.polls.anywhere";
 /// Marks a C program, because pruning drops the section that names the compiler.
 pub(crate) const FROM_C_EXPORT: &str = "faasm.from_c";

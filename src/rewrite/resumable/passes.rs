@@ -1,4 +1,4 @@
-//! The three steps that make a valid program resumable.
+//! The steps that make a valid program resumable.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use wasmparser::{ElementItems, ExternalKind, ValidPayload, Validator, WasmModule
 
 use super::frames::FrameLayout;
 use super::reader::plan_function;
-use super::sites::{StopAnalysis, is_stop_point};
+use super::sites::{PollScope, StopAnalysis, is_stop_point};
 use super::writer::write_function;
 use super::{FROM_C_EXPORT, IMPORT_MODULE, POP_IMPORT, PUSH_IMPORT};
 use crate::editor::{ModuleEditor, Renumbering};
@@ -22,7 +22,7 @@ const MAX_CODE_BYTES: usize = 128 << 20;
 
 /// Checks that an image can hold the program's state, and exports its globals. A stop point in the
 /// table gets a function that calls it, because only a direct call saves its arguments.
-pub fn prepare(module: &ModuleIndex<'_>, is_from_c: bool) -> Result<Vec<u8>> {
+pub fn prepare(module: &ModuleIndex<'_>, is_from_c: bool, polls: PollScope) -> Result<Vec<u8>> {
     let start = module.export(exports::START, ExternalKind::Func);
     let start = start.ok_or(RewriteError::NotResumable("does not export `_start`"))?;
     let has_plain_tables = !module.has_table_initializer
@@ -41,8 +41,10 @@ pub fn prepare(module: &ModuleIndex<'_>, is_from_c: bool) -> Result<Vec<u8>> {
     for entry in &module.table_functions {
         entries.entry(entry.function).or_default().push(entry.offset);
     }
-    let has_threads = module.imports_shared_memory();
-    for (index, import) in module.function_imports().filter(|it| is_stop_point(it.1, has_threads)) {
+    let (has_threads, is_anywhere) = (module.imports_shared_memory(), polls == PollScope::Anywhere);
+    for (index, import) in
+        module.function_imports().filter(|it| is_stop_point(it.1, has_threads, is_anywhere))
+    {
         let Some(offsets) = entries.get(&index) else { continue };
         let mut body = Function::new([]);
         for parameter in 0..u32::try_from(module.parameters_of(index)?.len())? {

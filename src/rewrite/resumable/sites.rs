@@ -1,12 +1,25 @@
 //! Finds the calls during which a program may stop.
 
-use wasmparser::{Import, Operator};
+use wasmparser::{ExternalKind, Import, Operator};
 
+use super::{ANYWHERE_EXPORT, POLL_IMPORT, POLL_MODULE};
 use crate::error::{Result, RewriteError};
 use crate::index::ModuleIndex;
 
+/// Where a program can stop, in addition to its MPI calls and its waits for other threads.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub enum PollScope {
+    /// Nowhere. Version 0.4 can run the result.
+    #[default]
+    None,
+    /// In functions that may stop anyway, in the outermost loops that contain a loop or a call.
+    OuterLoops,
+    /// In all functions, in the outermost loops and in those that contain a loop. Also in sleeps.
+    Anywhere,
+}
+
 /// Whether the host may unwind the stack from this import.
-pub fn is_stop_point(import: &Import<'_>, has_threads: bool) -> bool {
+pub fn is_stop_point(import: &Import<'_>, has_threads: bool, is_anywhere: bool) -> bool {
     match (import.module, import.name) {
         ("env", name) => {
             let name = name.strip_prefix('P').unwrap_or(name);
@@ -14,6 +27,8 @@ pub fn is_stop_point(import: &Import<'_>, has_threads: bool) -> bool {
             function.is_some_and(|it| !["Wtime", "Wtick"].contains(&it))
         }
         ("faasm", "futex_wait") | ("wasi_snapshot_preview1", "sched_yield") => has_threads,
+        ("wasi_snapshot_preview1", "poll_oneoff") => is_anywhere,
+        (POLL_MODULE, POLL_IMPORT) => true,
         _ => false,
     }
 }
@@ -36,8 +51,10 @@ pub struct StopAnalysis {
 impl StopAnalysis {
     pub fn new(module: &ModuleIndex<'_>) -> Result<Self> {
         let (table, has_threads) = (module.functions.len(), module.imports_shared_memory());
+        let is_anywhere = module.export(ANYWHERE_EXPORT, ExternalKind::Global).is_some();
         let mut callers = vec![Vec::new(); table + 1];
-        let imports = module.function_imports().filter(|(_, it)| is_stop_point(it, has_threads));
+        let imports =
+            module.function_imports().filter(|(_, it)| is_stop_point(it, has_threads, is_anywhere));
         let mut worklist: Vec<_> = imports.map(|(function, _)| function as usize).collect();
         let mut tail_callees = Vec::new();
         module.table_functions.iter().for_each(|it| callers[it.function as usize].push(table));

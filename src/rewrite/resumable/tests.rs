@@ -18,19 +18,33 @@ struct StoppingHost {
     capacity: Option<usize>,
     /// The argument of each completed stop point.
     trace: Vec<i32>,
+    /// The number of completed polls.
+    polls: usize,
+}
+
+/// Unwinds the first time that a stop point is called, and returns whether it does.
+fn unwinds(caller: &mut Caller<'_, StoppingHost>) -> bool {
+    assert_eq!(caller.data().frames, [0; 0]);
+    let Some(state) = caller.get_export(STATE_EXPORT) else { return false };
+    caller.data_mut().is_stopped ^= true;
+    if caller.data().is_stopped {
+        state.into_global().unwrap().set(&mut *caller, Val::I32(1)).unwrap();
+    }
+    caller.data().is_stopped
 }
 
 fn stop(mut caller: Caller<'_, StoppingHost>, argument: i32) -> i32 {
-    assert_eq!(caller.data().frames, [0; 0]);
-    if let Some(state) = caller.get_export(STATE_EXPORT) {
-        caller.data_mut().is_stopped ^= true;
-        if caller.data().is_stopped {
-            state.into_global().unwrap().set(&mut caller, Val::I32(1)).unwrap();
-            return -1;
-        }
+    if unwinds(&mut caller) {
+        return -1;
     }
     caller.data_mut().trace.push(argument);
     argument.wrapping_mul(3).wrapping_add(1)
+}
+
+fn poll(mut caller: Caller<'_, StoppingHost>) {
+    if !unwinds(&mut caller) {
+        caller.data_mut().polls += 1;
+    }
 }
 
 fn instantiate(module: &Module, host: StoppingHost) -> (Store<StoppingHost>, Instance) {
@@ -42,17 +56,25 @@ fn instantiate(module: &Module, host: StoppingHost) -> (Store<StoppingHost>, Ins
     };
     let pop = |mut caller: Caller<'_, StoppingHost>| caller.data_mut().frames.pop().unwrap();
     linker.func_wrap("env", "MPI_Stop", stop).unwrap();
+    linker.func_wrap(POLL_MODULE, POLL_IMPORT, poll).unwrap();
     linker.func_wrap(IMPORT_MODULE, PUSH_IMPORT, push).unwrap();
     linker.func_wrap(IMPORT_MODULE, POP_IMPORT, pop).unwrap();
     linker.func_wrap(preemption::IMPORT_MODULE, preemption::CHECK_IMPORT, || 0).unwrap();
     linker.func_wrap(preemption::IMPORT_MODULE, preemption::YIELD_IMPORT, || ()).unwrap();
     let mut store = Store::new(module.engine(), host);
     let instance = linker.instantiate(&mut store, module).unwrap();
+    if let Some(is_requested) = instance.get_global(&mut store, POLL_EXPORT) {
+        is_requested.set(&mut store, Val::I32(1)).unwrap();
+    }
     (store, instance)
 }
 
 /// Returns the result, the trace and the memory.
 fn run(wasm: &[u8], capacity: Option<usize>) -> (i64, Vec<i32>, Vec<u8>) {
+    run_counting_polls(wasm, capacity).0
+}
+
+fn run_counting_polls(wasm: &[u8], capacity: Option<usize>) -> ((i64, Vec<i32>, Vec<u8>), usize) {
     let module = Module::new(&Engine::default(), rewrite(wasm).unwrap().0).unwrap();
     let (mut store, mut instance) =
         instantiate(&module, StoppingHost { capacity, ..StoppingHost::default() });
@@ -62,7 +84,7 @@ fn run(wasm: &[u8], capacity: Option<usize>) -> (i64, Vec<i32>, Vec<u8>) {
         let memory = instance.get_memory(&mut store, "memory").unwrap().data(&store).to_vec();
         let host = std::mem::take(store.data_mut());
         if !host.is_stopped {
-            return (result, host.trace, memory);
+            return ((result, host.trace, memory), host.polls);
         }
         let (mut new_store, new) = instantiate(&module, host);
         new.get_memory(&mut new_store, "memory")
@@ -81,7 +103,8 @@ fn run(wasm: &[u8], capacity: Option<usize>) -> (i64, Vec<i32>, Vec<u8>) {
 
 /// Returns the trace, which moving must not change.
 fn compare(wasm: &[u8]) -> Vec<i32> {
-    let (expected, moved) = (run(wasm, None), run(&make_resumable(wasm).unwrap(), None));
+    let (expected, moved) =
+        (run(wasm, None), run(&make_resumable(wasm, PollScope::None).unwrap(), None));
     assert_eq!((moved.0, &moved.1), (expected.0, &expected.1));
     assert!(moved.2 == expected.2, "the memories differ");
     moved.1
@@ -99,10 +122,45 @@ fn random_programs_compute_the_same_when_they_move_at_every_stop_point() {
 }
 
 #[test]
+fn random_programs_compute_the_same_when_they_move_at_every_poll() {
+    for scope in [PollScope::OuterLoops, PollScope::Anywhere] {
+        let mut polls = 0;
+        for seed in 0..8 {
+            let wasm = resumable_program(seed);
+            let (moved, count) = run_counting_polls(&make_resumable(&wasm, scope).unwrap(), None);
+            assert!(moved == run(&wasm, None), "{scope:?}, seed {seed}");
+            polls += count;
+        }
+        assert!(polls > 20, "{scope:?} has only {polls} polls");
+    }
+}
+
+#[test]
+fn the_scope_selects_the_loops_that_poll() {
+    let items = "(func $nothing) (func $compute (loop (loop (loop))))";
+    let stop = "(drop (call $stop (i32.const 0)))";
+    for (start, outer, anywhere) in [
+        ("(loop)", 0, 1),
+        ("(loop (call $nothing))", 1, 1),
+        ("(loop (block (loop (loop))))", 1, 2),
+        ("(call $compute)", 0, 2),
+        ("(i32.const 0) (block (param i32) drop (loop (loop)))", 0, 0),
+    ] {
+        let wasm = program(items, &format!("{stop} {start}"));
+        let polls = |scope| run_counting_polls(&make_resumable(&wasm, scope).unwrap(), None).1;
+        let scopes = [PollScope::None, PollScope::OuterLoops, PollScope::Anywhere];
+        assert_eq!(scopes.map(polls), [0, outer, anywhere], "{start}");
+    }
+}
+
+#[test]
 fn random_programs_compute_the_same_when_the_host_cannot_take_all_frames() {
     for seed in 0..8 {
         let (wasm, capacity) = (resumable_program(seed), Some(4 * seed as usize));
-        assert!(run(&make_resumable(&wasm).unwrap(), capacity) == run(&wasm, None), "seed {seed}");
+        assert!(
+            run(&make_resumable(&wasm, PollScope::None).unwrap(), capacity) == run(&wasm, None),
+            "seed {seed}"
+        );
     }
 }
 
@@ -146,7 +204,7 @@ fn imports_in_the_table_and_calls_of_the_wrong_type_can_stop() {
 fn the_size_is_linear_in_the_nesting_of_blocks() {
     let start = "block ".repeat(5_000) + &"(drop (call $stop (i32.const 1))) end ".repeat(5_000);
     let wasm = program("", &start);
-    assert!(make_resumable(&wasm).unwrap().len() < 10 * wasm.len());
+    assert!(make_resumable(&wasm, PollScope::None).unwrap().len() < 10 * wasm.len());
 }
 
 #[test]
@@ -158,7 +216,8 @@ fn programs_whose_state_cannot_be_saved_are_rejected() {
         ("(func (ref.null func) (drop (call $stop (i32.const 0))) drop)", "reference"),
         ("(tag (param f64))", "throws"),
     ] {
-        let error = make_resumable(&program(items, "")).unwrap_err().to_string();
+        let error =
+            make_resumable(&program(items, ""), PollScope::OuterLoops).unwrap_err().to_string();
         assert!(error.contains(cause), "{items}: {error}");
     }
 }
@@ -170,10 +229,13 @@ fn damaged_programs_never_cause_a_panic() {
         (else (block (try_table (catch_all 0) (br 2 (call $stop (i32.const 5))))) unreachable))
         drop drop";
     let wasm = program("(tag (param i32)) (table 1 funcref) (elem (i32.const 0) $stop)", start);
-    make_resumable(&wasm).unwrap();
+    make_resumable(&wasm, PollScope::None).unwrap();
     for (at, byte) in wasm.iter().enumerate() {
         for byte in [byte ^ 1, 0, 0x0f, 0x20] {
-            drop(make_resumable(&[&wasm[..at], &[byte], &wasm[at + 1..]].concat()));
+            drop(make_resumable(
+                &[&wasm[..at], &[byte], &wasm[at + 1..]].concat(),
+                PollScope::Anywhere,
+            ));
         }
     }
 }

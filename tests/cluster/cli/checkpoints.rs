@@ -16,8 +16,8 @@ const LIMIT: Duration = Duration::from_secs(90);
 const LAZY_BYTES: usize = 9 << 20;
 
 /// A command that runs in its own directory, where its output goes to hidden files.
-struct Client {
-    child: Child,
+pub struct Client {
+    pub child: Child,
     dir: TempDir,
 }
 
@@ -28,7 +28,7 @@ impl Drop for Client {
 }
 
 impl Client {
-    fn start(cluster: &Processes, node: usize, args: &[&str]) -> Self {
+    pub fn start(cluster: &Processes, node: usize, args: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("input"), vec![b'z'; LAZY_BYTES]).unwrap();
         let file = |name| File::create(dir.path().join(name)).unwrap();
@@ -37,11 +37,20 @@ impl Client {
         Self { child: command.spawn().unwrap(), dir }
     }
 
-    /// Also returns the job's id.
-    fn mpirun(cluster: &Processes, options: &[&str], args: &[&str]) -> (Self, String) {
-        let program = guest("mpi/checkpoint_files");
-        let common = ["mpirun", "-n", "2", "--map-by", "node", "--checkpoint"];
-        let args = [&common, options, &[program.to_str().unwrap()], args].concat();
+    /// Starts `checkpoint_files.c`. Also returns the job's id.
+    pub fn mpirun(cluster: &Processes, options: &[&str], args: &[&str]) -> (Self, String) {
+        let options = [&["-n", "2", "--map-by", "node", "--checkpoint"], options].concat();
+        Self::submit(cluster, &options, "mpi/checkpoint_files", args)
+    }
+
+    pub fn submit(
+        cluster: &Processes,
+        options: &[&str],
+        program: &str,
+        args: &[&str],
+    ) -> (Self, String) {
+        let program = guest(program);
+        let args = [&["mpirun"], options, &[program.to_str().unwrap()], args].concat();
         let client = Self::start(cluster, 1, &args);
         let call = wait_for("the job's id", LIMIT, || {
             Some(client.read(".err").split_once("submitted job ")?.1.get(..32)?.to_owned())
@@ -49,11 +58,11 @@ impl Client {
         (client, call)
     }
 
-    fn read(&self, name: &str) -> String {
+    pub fn read(&self, name: &str) -> String {
         fs::read_to_string(self.dir.path().join(name)).unwrap_or_default()
     }
 
-    fn run_step(&mut self, letter: char) {
+    pub fn run_step(&mut self, letter: char) {
         write!(self.child.stdin.as_ref().unwrap(), "{letter}").unwrap();
         wait_for("the step's output", LIMIT, || {
             assert_eq!(self.child.try_wait().unwrap(), None, "{}", self.printed());
@@ -61,14 +70,17 @@ impl Client {
         });
     }
 
-    fn printed(&self) -> String {
+    pub fn printed(&self) -> String {
         self.read(".out") + &self.read(".err")
     }
 
-    fn finish(&mut self) {
+    pub fn exit_code(&mut self) -> Option<i32> {
+        wait_for("the client's exit", LIMIT, || self.child.try_wait().unwrap()).code()
+    }
+
+    pub fn finish(&mut self) {
         drop(self.child.stdin.take());
-        let status = wait_for("the client's exit", LIMIT, || self.child.try_wait().unwrap());
-        assert!(status.success(), "{status}: {}", self.printed());
+        assert_eq!(self.exit_code(), Some(0), "{}", self.printed());
     }
 }
 

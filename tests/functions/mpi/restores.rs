@@ -1,6 +1,7 @@
 //! Programs give the same results when they move to new instances and nodes. With
 //! `FAASM_MPI_RESTORES`, all other MPI tests do that too.
 
+use faasm::instance::PollScope;
 use faasm_testkit::guests::guest_bytes;
 use faasm_testkit::ranks::{Ranks, RestoreSchedule};
 
@@ -44,6 +45,33 @@ fn idle_polling_and_competing_ranks_are_stopped_and_restored() {
 }
 
 #[test]
+fn ranks_are_restored_in_every_level_of_a_barrier() {
+    let (mut nodes, program) = (Ranks::linked(3), "mpi/checkpoint_barriers");
+    nodes.place(&[1, 2, 3].repeat(7));
+    for polls in [PollScope::OuterLoops, PollScope::Anywhere] {
+        nodes.polls = polls;
+        let schedule = RestoreSchedule { count: 8, growth: 1.1 };
+        let job = nodes.run_restoring((program, &guest_bytes(program).into()), 21, &[], schedule);
+        assert!(job.outcomes.iter().all(|it| it.result == Ok(0)), "{:?}", job.outcomes);
+        assert_eq!(job.restores, schedule.count, "{polls:?}: {:?}", job.skipped);
+    }
+}
+
+#[test]
+fn collectives_that_follow_a_barrier_are_restored() {
+    let mut nodes = Ranks::linked(3);
+    nodes.polls = PollScope::Anywhere;
+    for pattern in ["halos", "ahead"] {
+        passes(
+            &mut nodes,
+            "mpi/checkpoint_patterns",
+            &["100", pattern],
+            RestoreSchedule { count: 6, growth: 1.05 },
+        );
+    }
+}
+
+#[test]
 fn files_that_several_nodes_share_are_restored() {
     let mut nodes = Ranks::with_shared_files(3);
     let schedule = RestoreSchedule { count: 6, growth: 1.2 };
@@ -83,7 +111,8 @@ fn pending_messages_locks_shared_windows_and_files_are_restored() {
 
 #[test]
 fn restores_do_not_change_the_traffic() {
-    let (mut nodes, program, args) = (Ranks::linked(2), "mpi/coll_traffic", ["barrier", "1", "40"]);
+    let (mut nodes, program, args) =
+        (Ranks::linked(2), "mpi/coll_traffic", ["allreduce", "1", "40"]);
     nodes.place(&[1, 1, 1, 1, 2, 2, 2, 2]);
     let messages = |nodes: &Ranks| nodes.traffic().iter().map(|pair| pair.messages).sum::<u64>();
     nodes.passes_with(program, 8, &args);

@@ -104,7 +104,8 @@ impl Ranks {
         schedule: RestoreSchedule,
     ) -> RestoredJob {
         let (runtime, original) = (&self.pool.control, self.pool.register(wasm.clone()).wasm);
-        let resumable = runtime.block_on(self.pool.functions.resumable_module(original));
+        let resumable =
+            runtime.block_on(self.pool.functions.resumable_module(original, self.polls));
         let call = self.describe(resumable.expect("the program should support checkpoints"), args);
         let empty = JobImage { ranks: (0..ranks).map(|_| None).collect(), files: None };
         let mut attempt = self.start_attempt(&call, empty, 0, 1);

@@ -127,6 +127,10 @@ pub struct MpirunArgs {
     /// Allow the job to be suspended, and to move when a node drains.
     #[arg(long)]
     checkpoint: bool,
+    /// Also save ranks that compute for long, sleep, or wait in a collective. This slows the program
+    /// down, and every collective then waits for all ranks. Implies --checkpoint.
+    #[arg(long)]
+    checkpoint_anywhere: bool,
     /// How often to restart the job after the loss of a node [default: the function's setting, and
     /// at least 3 with checkpoints].
     #[arg(long, value_name = "N")]
@@ -215,7 +219,7 @@ impl MpirunArgs {
     }
 
     fn has_checkpoints(&self) -> bool {
-        self.checkpoint || self.checkpoint_every.is_some()
+        self.checkpoint || self.checkpoint_anywhere || self.checkpoint_every.is_some()
     }
 
     fn writes_in_place(&self) -> bool {
@@ -360,8 +364,8 @@ fn run_job(globals: &GlobalArgs, args: &MpirunArgs) -> CliResult<u8> {
             args: program_args,
         };
         let (call, stream) = if args.has_checkpoints() {
-            let call =
-                client.submit_job(&function, &options, args.checkpoint_every, &input.bytes)?.call;
+            let checkpoints = (args.checkpoint_every, args.checkpoint_anywhere);
+            let call = client.submit_job(&function, &options, checkpoints, &input.bytes)?.call;
             out::note(format_args!("faasm: submitted job {call}"));
             (call, None)
         } else {

@@ -16,7 +16,7 @@ use crate::files::synthetic::DeviceFile;
 use crate::host::waits::{self, Interrupted};
 use crate::host::{guest, imports};
 use crate::network::socket::{GuestSocket, SocketEvent};
-use crate::{Guest, InstanceState};
+use crate::{Guest, InstanceState, checkpoint};
 
 const MAX_SUBSCRIPTIONS: u32 = 1024;
 /// Sizes of the structures, in bytes.
@@ -28,8 +28,8 @@ const STDIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const CLOCK: u8 = 0;
 const FD_READ: u8 = 1;
 const FD_WRITE: u8 = 2;
-/// Caps unbounded waits. The call's own limits expire long before this.
-pub const MAX_SLEEP: Duration = Duration::from_secs(7 * 24 * 3600);
+/// Caps unbounded waits. Even the deadline of a job expires before this.
+pub const MAX_SLEEP: Duration = Duration::from_secs(400 * 24 * 3600);
 
 /// A WASI `subscription`, parsed from guest memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,6 +68,7 @@ async fn poll(
     subscriptions: u32,
     n: u32,
 ) -> WasiResult<Vec<[u8; EVENT_SIZE]>> {
+    let resumed = checkpoint::take_sleep_deadline(caller.data_mut());
     let bytes = guest::read(caller, subscriptions, n * SUBSCRIPTION_SIZE as u32)?;
     let requested: Vec<_> =
         bytes.chunks_exact(SUBSCRIPTION_SIZE).map(PollSubscription::parse).collect();
@@ -86,7 +87,7 @@ async fn poll(
             return Ok(ready_events(caller, &requested).0);
         }
     } else if events.is_empty() {
-        sleep(caller, timeout.unwrap_or_default()).await?;
+        sleep(caller, timeout.unwrap_or_default(), resumed).await?;
     }
     if !events.is_empty() {
         return Ok(events);
@@ -123,11 +124,22 @@ async fn wait_for_streams(
     }
 }
 
-/// Sleeps without holding the run permit.
-async fn sleep(caller: &mut Guest<'_>, time: Duration) -> Result<(), Interrupted> {
+/// Sleeps without holding the run permit. `resumed` is the deadline of a sleep that a checkpoint has
+/// interrupted.
+async fn sleep(
+    caller: &mut Guest<'_>,
+    time: Duration,
+    resumed: Option<tokio::time::Instant>,
+) -> WasiResult<()> {
     caller.data().check_spinning(SLICES_PER_SLEEP);
+    let time = time.min(MAX_SLEEP);
+    if caller.data().stops_anywhere() {
+        let deadline = tokio::time::Instant::now() + time;
+        let deadline = resumed.map_or(deadline, |resumed| resumed.min(deadline));
+        return Ok(Box::pin(checkpoint::sleep_or_stop(caller, deadline)).await??);
+    }
     // This uses the control runtime's timer, because the guest runtime has none.
-    waits::interruptible(caller, tokio::time::sleep(time.min(MAX_SLEEP))).await
+    Ok(waits::interruptible(caller, tokio::time::sleep(time)).await?)
 }
 
 /// The streams that are not ready yet.

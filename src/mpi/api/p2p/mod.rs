@@ -12,7 +12,7 @@
 //! | `fast_path` | The fast path for small messages within a node |
 //! | `wait`, `test`, `completion`, `free`, `get_status` | Complete, free, cancel and query requests |
 //! | `freed_receives` | Waits for freed receives in `MPI_Finalize` |
-//! | `final_barrier` | Waits for the other ranks in `MPI_Finalize`, if the job has checkpoints |
+//! | `stoppable_barrier` | The barriers of a job with checkpoints, including that of `MPI_Finalize` |
 //! | `probe` | Probes and matched receives |
 //! | `tasks` | Background tasks that advance requests |
 //! | `buffer` | Buffered sends |
@@ -23,7 +23,6 @@ mod check;
 mod completion;
 pub mod entry;
 mod fast_path;
-mod final_barrier;
 mod free;
 mod freed_receives;
 mod generalized;
@@ -35,6 +34,7 @@ mod receive;
 mod send;
 mod sendrecv;
 pub mod status;
+mod stoppable_barrier;
 mod table;
 mod tasks;
 mod test;
@@ -48,9 +48,9 @@ pub use entry::{
     PersistentKind, PersistentOperation, RegisteredRequest, RequestEntry, RequestKind,
 };
 pub use fast_path::FAST_PATHS;
-pub use final_barrier::wait_until_all_finalize;
 pub use freed_receives::wait_for_freed_receives;
 pub use persistent::PersistentSend;
+pub use stoppable_barrier::{has_stoppable_barriers, stoppable_barrier, wait_until_all_finalize};
 pub use table::TABLE;
 pub use tasks::RankTasks;
 
