@@ -154,6 +154,29 @@ def checkpoints(trial: Trial) -> None:
     expect_output(trial, call, b"ok")
 
 
+@feature("checkpoint_anywhere", "timeout=3d", language="c")
+def job_option(trial: Trial, variant: str) -> None:
+    call = trial.cluster.json("POST", f"{FUNCTIONS}/{JOB}&async&{variant}")["call"]
+    expect_output(trial, call, b"ok")
+
+
+@feature(language="c")
+def kept_checkpoint(trial: Trial) -> None:
+    cluster, key = trial.cluster, f"continued-{trial.round}"
+    call = cluster.json("POST", f"{FUNCTIONS}/{JOB}&async&checkpoint_every=1s&arg={key}")["call"]
+    path = f"/v1/calls/{call}"
+    try:
+        wait_for(
+            "a checkpoint",
+            lambda: bool((cluster.json("GET", path).get("checkpoints") or {}).get("last")),
+        )
+        cluster.send("DELETE", f"{path}?keep_checkpoint")
+    finally:
+        cluster.send("PUT", f"/v1/state/trial/{key}", b"1")
+    expect(cluster.json("GET", f"{path}?wait=100s")["checkpoints"]["kept"], True)
+    expect_output(trial, cluster.json("POST", f"{path}/continue")["call"], b"ok")
+
+
 @feature("cancel", "finish", language="c")
 def endpoint(trial: Trial, variant: str) -> None:
     trial.upload(f"{variant}?http&public&pin=n3&on_disconnect={variant}", trial.modules["imports"])

@@ -3,6 +3,7 @@
 mod actors;
 mod checkpoints;
 mod endpoints;
+mod kept_checkpoints;
 mod reservations;
 mod stop_points;
 mod terminal;

@@ -91,3 +91,22 @@ fn a_job_without_retries_moves_off_nodes_that_shut_down_or_drain() {
     expect_move(2, "n3", "was shut down");
     job.finish();
 }
+
+#[test]
+fn a_job_that_has_lost_its_launcher_without_retries_can_be_continued() {
+    let cluster = Processes::up(3);
+    let gateway = Gateway::new(cluster.base(1));
+    gateway.upload(&[]);
+    let job = Gateway::new(cluster.base(3))
+        .start(1, "checkpoint_every=100ms&retries=0")
+        .through(&gateway);
+    job.wait_for("a checkpoint", |it| it.last.is_some_and(|last| last.log_offset > 0));
+    cluster.run_ok(&["upgrade", "wait"]);
+    cluster.kill(3);
+    let failed = job.wait_for_end();
+    assert!(failed.error.is_some() && failed.checkpoints.unwrap().kept);
+    let next = job.continued();
+    let history = next.wait_for("a restart", |it| it.restarts == 1);
+    assert!(history.events.iter().any(|it| it.kind == "restarted" && it.checkpoint.is_some()));
+    next.finish();
+}

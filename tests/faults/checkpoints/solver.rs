@@ -95,6 +95,20 @@ impl SolverJob<'_> {
         self.gateway.expect(&format!("POST /v1/calls/{}/{action}", self.call), b"").json()
     }
 
+    /// Cancels the job like SIGTERM to `mpirun`, and returns its history.
+    pub fn terminate(&self) -> CheckpointsView {
+        self.gateway.expect(&format!("DELETE /v1/calls/{}?keep_checkpoint", self.call), b"");
+        self.wait_for_end().checkpoints.expect("the job has a history")
+    }
+
+    /// Submits the job that continues this one, which has failed.
+    #[track_caller]
+    pub fn continued(&self) -> Self {
+        let line = format!("POST /v1/calls/{}/continue", self.call);
+        let SubmittedView { call } = self.gateway.expect(&line, b"").json();
+        Self { gateway: self.gateway, call, mib: self.mib, stop_key: self.stop_key.clone() }
+    }
+
     #[track_caller]
     pub fn wait_for(
         &self,

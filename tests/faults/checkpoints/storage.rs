@@ -178,5 +178,59 @@ fn a_corrupt_image_fails_the_job_before_it_runs() {
         assert!(error.contains("checkpoint is corrupt"), "{error}");
         let log = node.gateway.expect(&format!("GET /v1/calls/{}/logs", job.call), b"").text();
         assert!(log[last.log_offset as usize..].matches("step").count() <= 1, "{log}");
+        node.gateway.expect(&format!("DELETE /v1/calls/{}", job.call), b"");
+    });
+}
+
+#[test]
+fn a_job_is_continued_once_and_its_encrypted_checkpoint_outlasts_the_sweep() {
+    on_new_node(|node| {
+        node.gateway.upload(&[("Faasm-Settings", r#"{"secrets":{"KEY":"hidden"}}"#)]);
+        let first = node.gateway.start(1, "checkpoint_every=50ms");
+        first.wait_for("a checkpoint", |history| history.last.is_some_and(|it| it.log_offset > 0));
+        assert!(first.terminate().kept);
+        // Two passes of the sweep.
+        std::thread::sleep(Duration::from_secs(5));
+        node.gateway.expect(&format!("DELETE {FUNCTION}"), b"");
+        node.gateway.expect("POST /v1/gc", b"");
+        let [second, same] = std::thread::scope(|scope| {
+            [(); 2].map(|()| scope.spawn(|| first.continued())).map(|it| it.join().unwrap())
+        });
+        assert_eq!(second.call, same.call);
+        second.wait_for("a restart", |history| history.restarts == 1);
+        assert_eq!(
+            node.gateway.send(&format!("DELETE /v1/calls/{}/files", first.call), b"").status,
+            404
+        );
+        node.gateway.expect(&format!("DELETE /v1/calls/{}", first.call), b"");
+        assert!(second.terminate().kept);
+        let third = first.continued();
+        assert_eq!(second.record().checkpoints.unwrap().continued_by, Some(third.call.clone()));
+        node.gateway.upload(&[]);
+        third.finish();
+    });
+}
+
+#[test]
+fn a_kept_checkpoint_yields_its_quota_to_a_running_job() {
+    on_new_node(|node| {
+        node.warm_up();
+        let failed = node.gateway.start(18, "mpi=1&checkpoint");
+        wait_for("the rank has filled its memory", RESTART_TIMEOUT, || {
+            let files = node.gateway.send(&format!("GET /v1/calls/{}/files", failed.call), b"");
+            files.text().contains("log.0").then_some(())
+        });
+        assert!(failed.terminate().kept);
+        let running = node.gateway.start(18, "mpi=1&checkpoint_every=200ms");
+        running
+            .wait_for("a large checkpoint", |it| it.last.is_some_and(|last| last.bytes > 18 << 20));
+        assert!(!failed.record().checkpoints.unwrap().kept);
+        let rejected = node.gateway.send(&format!("POST /v1/calls/{}/continue", failed.call), b"");
+        assert!(
+            rejected.status == 404 && rejected.text().contains("discarded"),
+            "{}",
+            rejected.text()
+        );
+        node.gateway.expect(&format!("DELETE /v1/calls/{}", running.call), b"");
     });
 }
