@@ -110,3 +110,70 @@ fn a_job_that_has_lost_its_launcher_without_retries_can_be_continued() {
     assert!(history.events.iter().any(|it| it.kind == "restarted" && it.checkpoint.is_some()));
     next.finish();
 }
+
+#[test]
+fn a_job_on_one_node_of_three_is_saved_when_the_cluster_stops() {
+    let cluster = Processes::with_options(3, "calls.shutdown_grace = \"30s\"");
+    let gateway = Gateway::new(cluster.base(1));
+    gateway.upload(&[]);
+    let job = gateway.start(2, "checkpoint&retries=0&hosts=n1");
+    job.wait_for("the ranks start", |it| it.attempt.is_some());
+    cluster.run_ok(&["cluster", "down"]);
+    cluster.restart();
+    let history = job.wait_for("the job restarts", |it| it.restarts == 1);
+    let restart = history.events.last().expect("a restart is an event");
+    assert!(restart.planned && restart.checkpoint.is_some(), "{history:?}");
+    job.finish();
+}
+
+#[test]
+fn the_cluster_compiles_the_module_of_two_jobs_once() {
+    let cluster = Processes::up(3);
+    let gateway = Gateway::new(cluster.base(1));
+    gateway.upload(&[]);
+    let compilations = || -> f64 {
+        (1..=3)
+            .filter_map(|node| cluster.metric(node, "faasm_module_compile_seconds_count", ""))
+            .sum()
+    };
+    let before = compilations();
+    for _ in 0..2 {
+        let job = gateway.start(1, "checkpoint");
+        job.stop();
+        assert_eq!(job.wait_for_end().result, Some(0));
+        gateway.expect(&format!("DELETE /v1/calls/{}/files", job.call), b"");
+        gateway.expect("POST /v1/gc", b"");
+    }
+    assert_eq!(compilations(), before + 1.0);
+}
+
+#[test]
+fn a_job_waits_while_its_module_is_unreadable() {
+    let cluster = Processes::up(1);
+    let gateway = Gateway::new(cluster.base(1));
+    gateway.upload(&[]);
+    let suspended = gateway.start(1, "mpi=1&checkpoint&retries=0");
+    suspended.wait_for("the rank starts", |it| it.attempt.is_some());
+    suspended.post("suspend");
+    // The node forgets the modules that it has loaded.
+    cluster.kill(1);
+    cluster.restart();
+    let rename = |from: &str, to: &str| {
+        for store in ["blobs", "compiled"] {
+            let path = |suffix| cluster.dir().join(format!("n1/{store}{suffix}"));
+            std::fs::rename(path(from), path(to)).unwrap();
+        }
+    };
+    rename("", ".away");
+    suspended.post("resume");
+    let jobs = [suspended, gateway.start(1, "mpi=1&retries=0")];
+    jobs.iter().for_each(SolverJob::stop);
+    sleep(Duration::from_secs(3));
+    for job in &jobs {
+        assert_ne!(job.record().phase, "done", "{:?}", job.record());
+    }
+    rename(".away", "");
+    for job in &jobs {
+        assert_eq!(job.wait_for_end().result, Some(0), "{:?}", job.record());
+    }
+}

@@ -3,7 +3,7 @@
 
 use std::fs::{self, File};
 use std::io::Write;
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use faasm_testkit::guests::guest;
@@ -217,4 +217,48 @@ fn mpirun_follows_a_rollback_after_the_loss_of_the_launcher() {
     assert_eq!(cluster.run_ok(&["logs", &call]).trim(), "step a\nstep b\nstep c");
     let status = cluster.run_ok(&["status", &call]);
     assert!(status.contains("1 committed") && status.contains("from checkpoint 1"), "{status}");
+}
+
+#[test]
+fn only_a_file_that_nobody_else_has_extended_loses_the_repeated_lines() {
+    let cluster = Processes::up(1);
+    let program = guest("mpi/checkpoint_files");
+    let repeated = "step a\nstep b\nstep b\nstep c\n";
+    let cases = [
+        (">> .out 2> .err", "", "earlier\nstep a\nstep b\nstep c\n".to_owned()),
+        ("> .out 2>&1", "", "step a\nstep b\nstep c\n".to_owned()),
+        ("2> .err | cat > .out", "", repeated.to_owned()),
+        (
+            ">> .out 2> .err",
+            "other\n",
+            "earlier\n".to_owned() + &repeated.replacen("b\n", "b\nother\n", 1),
+        ),
+    ];
+    let mut clients = cases.each_ref().map(|(redirection, foreign, _)| {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join(".out"), "earlier\n").unwrap();
+        let faasm = cluster.command(&[]);
+        let script = format!("\"$0\" mpirun -n 1 --checkpoint \"$1\" {redirection}");
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &script]).arg(faasm.get_program()).arg(&program);
+        shell.env("FAASM_DATA_DIR", cluster.dir()).current_dir(&dir).stdin(Stdio::piped());
+        let mut client = Client { child: shell.spawn().unwrap(), dir };
+        client.run_step('a');
+        let call = client.printed().split_once("submitted job ").unwrap().1[..32].to_owned();
+        cluster.run_ok(&["suspend", &call]);
+        cluster.run_ok(&["resume", &call, "--detach"]);
+        client.run_step('b');
+        let mut file = File::options().append(true).open(client.dir.path().join(".out")).unwrap();
+        file.write_all(foreign.as_bytes()).unwrap();
+        client
+    });
+    cluster.kill(1);
+    cluster.restart();
+    for (client, (redirection, _, expected)) in clients.iter_mut().zip(&cases) {
+        client.run_step('c');
+        client.finish();
+        let output = client.read(".out");
+        let lines = output.split_inclusive('\n').filter(|line| !line.starts_with("faasm: "));
+        assert_eq!(&lines.collect::<String>(), expected, "{redirection}: {output}");
+    }
 }
