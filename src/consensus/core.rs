@@ -403,7 +403,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
         let context =
             |purpose, round| reads::encode_context(purpose, self.me, self.incarnation, round);
         if self.sessions.is_leader()
-            && let Some(round) = self.sessions.start_round()
+            && let Some(round) = self.sessions.poll_round(now)
         {
             self.raft.read_index(context(ReadPurpose::Renewals, round));
         }

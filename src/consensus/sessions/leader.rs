@@ -18,6 +18,10 @@ use faasm_wire::consensus::{RenewalRequest, SessionId};
 
 /// The limit on unconfirmed rounds. Older rounds are dropped, and their nodes renew again.
 const MAX_PENDING_ROUNDS: usize = 64;
+/// A round sends a heartbeat to every member, so one round for each renewal would cost a quadratic number of
+/// them. Rounds are therefore this far apart for each session, up to a fraction of the TTL.
+const ROUND_GAP_PER_SESSION: Duration = Duration::from_millis(1);
+const MAX_ROUND_GAP_DIVISOR: u32 = 60;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct SessionTimer {
@@ -39,6 +43,8 @@ pub struct LeaderSessions {
     queued_renewals: BTreeMap<NodeId, RenewalRequest>,
     rounds: BTreeMap<u64, Vec<RenewalRequest>>,
     round: u64,
+    /// No round starts before this time.
+    next_round: Option<Instant>,
     last_check: Option<Instant>,
 }
 
@@ -52,6 +58,7 @@ impl LeaderSessions {
             queued_renewals: BTreeMap::new(),
             rounds: BTreeMap::new(),
             round: number_base,
+            next_round: None,
             last_check: None,
         }
     }
@@ -108,8 +115,18 @@ impl LeaderSessions {
     }
 
     /// Starts a round of leadership confirmation and returns its number, if any renewals are
-    /// queued.
-    pub fn start_round(&mut self) -> Option<u64> {
+    /// queued and the previous round is old enough.
+    pub fn poll_round(&mut self, now: Instant) -> Option<u64> {
+        if self.next_round.is_some_and(|next| now < next) {
+            return None;
+        }
+        let round = self.start_round()?;
+        let gap = ROUND_GAP_PER_SESSION * self.leases.len() as u32;
+        self.next_round = Some(now + gap.min(self.ttl / MAX_ROUND_GAP_DIVISOR));
+        Some(round)
+    }
+
+    fn start_round(&mut self) -> Option<u64> {
         if self.queued_renewals.is_empty() {
             return None;
         }

@@ -166,3 +166,22 @@ fn the_maximum_round_number_does_not_overflow() {
     assert_eq!(sessions.start_round(), Some(1));
     assert_eq!(sessions.on_confirmed(u64::MAX, now), vec![renewal(1, 1)]);
 }
+
+#[test]
+fn the_renewals_of_many_nodes_share_rounds() {
+    const NODES: u64 = 250;
+    let start = Instant::now();
+    let mut sessions = LeaderSessions::new(TTL, 0);
+    sessions.become_leader((1..=NODES).map(|node| id(node, 5)), start);
+    let (mut rounds, mut granted) = (0, 0);
+    // Each node renews twice in this second.
+    for step in 0..=2 * NODES {
+        let now = start + Duration::from_millis(2 * step);
+        sessions.renew(renewal(step % NODES + 1, step));
+        if let Some(round) = sessions.poll_round(now) {
+            rounds += 1;
+            granted += sessions.on_confirmed(round, now).len() as u64;
+        }
+    }
+    assert_eq!((rounds, granted), (21, 2 * NODES + 1));
+}
