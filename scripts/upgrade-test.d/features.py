@@ -170,7 +170,7 @@ def kept_checkpoint(trial: Trial) -> None:
             "a checkpoint",
             lambda: bool((cluster.json("GET", path).get("checkpoints") or {}).get("last")),
         )
-        cluster.send("DELETE", f"{path}?keep_checkpoint")
+        cluster.send("DELETE", f"{path}?sigterm&keep_checkpoint")
     finally:
         cluster.send("PUT", f"/v1/state/trial/{key}", b"1")
     expect(cluster.json("GET", f"{path}?wait=100s")["checkpoints"]["kept"], True)

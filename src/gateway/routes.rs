@@ -76,6 +76,7 @@ fn tenant_routes() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("POST", "/v1/calls/{id}/suspend", User, calls::suspend),
         row("POST", "/v1/calls/{id}/resume", User, calls::resume),
         row("POST", "/v1/calls/{id}/continue", User, calls::continue_job),
+        row("POST", "/v1/calls/{id}/signal", User, calls::signal),
         row("GET", "/v1/calls/{id}/request", User, calls::request),
         row("GET", "/v1/calls/{id}/input", User, calls::input),
         row("GET", "/v1/calls/{id}/output", User, calls::output),

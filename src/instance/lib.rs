@@ -27,7 +27,7 @@
 //! | `run_next` | what a worker runs when its guest blocks or completes |
 //! | `state`, `resources` | the host's data for an instance and for its call |
 //! | `threads` | guest threads |
-//! | `interruption` | asking a guest to stop by itself |
+//! | `interruption`, `signals` | asking a guest to stop by itself; the signals of an MPI job |
 //! | `termination`, `outputs` | the call's result, and the data that it leaves behind |
 //! | `files`, `layers` | the guest's file system, and the read-only trees in it |
 //! | `guest_clock`, `cpu_clock`, `process_ids` | the guest's clocks and its process id |
@@ -77,6 +77,7 @@ mod resources;
 mod run_next;
 mod runner;
 mod setup;
+mod signals;
 mod snapshots;
 mod state;
 mod storage_limits;

@@ -107,4 +107,6 @@ pub enum RankEvent {
     ToleratesFailures,
     /// The rank reacted to a failure: it queried the failed ranks, or continued without them.
     HandledFailure,
+    /// The rank has no handler for the SIGTERM that it was sent.
+    DeclinedSigterm,
 }

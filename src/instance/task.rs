@@ -33,6 +33,7 @@ use super::interruption::{CallInterruption, InterruptScope};
 use super::network::NetworkPolicy;
 use super::platform_waits::PlatformWaits;
 use super::ranks::RankEvent;
+use super::signals::SentSignals;
 
 /// The maximum input of a chained call, in bytes. The input is sent with the call.
 pub(crate) const MAX_INPUT: u32 = 256 << 20;
@@ -392,6 +393,7 @@ pub struct CallControl {
     pub(super) activity: CallActivity,
     pub platform_waits: PlatformWaits,
     pub interruption: CallInterruption,
+    pub signals: SentSignals,
     /// The threads that have not exited; 0 for a module without threads.
     pub(super) live_threads: AtomicU32,
     /// Whether an actor's last turn left something that hibernation would lose.

@@ -200,6 +200,11 @@ impl WasmInstance {
         instance: Instance,
         start: CallEntry,
     ) -> Result<i32> {
+        let state = self.store.data();
+        // A rank with checkpoints may have to be restored first.
+        if state.is_rank && !state.has_checkpoints() {
+            crate::host::signals::accept(self.store.as_context_mut(), instance);
+        }
         let result = match (start, self.store.data().host.activation()) {
             // Boxed, so that they do not enlarge the future of every call.
             (_, Some(host)) => {
@@ -445,6 +450,7 @@ fn new_store(module: &ReadyModule, state: InstanceState) -> Store<InstanceState>
                 preemption::exhaust_budgets(&mut context)?;
             }
             crate::checkpoint::request_poll(&mut context)?;
+            crate::host::signals::post(&mut context)?;
         }
         let state = context.data();
         if matches!(transition, CallHook::ReturningFromWasm) && state.is_unwinding() {

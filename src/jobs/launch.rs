@@ -158,7 +158,12 @@ impl JobLauncher {
             }
         }
         let timed_out = || run.with_tally(|tally| tally.is_timed_out()).then_some(TimedOut);
-        FinishedRanks { ranks, errors, abort_reason: abort_reason.or_else(timed_out) }
+        let terminated = run.is_terminating().then_some(TerminationReason::Cancelled);
+        FinishedRanks {
+            ranks,
+            errors,
+            abort_reason: abort_reason.or(terminated).or_else(timed_out),
+        }
     }
 
     /// The result of an attempt. The failure of a rank is also added to the log and the status.

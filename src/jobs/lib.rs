@@ -14,6 +14,7 @@
 //! | `ranks` | A rank on its node, and its messages to the launcher |
 //! | `outcome` | The job's outcome, from those of its ranks; pure |
 //! | `checkpoints` | Checkpoints, and restarts from them |
+//! | `signals` | Signals for the ranks |
 //! | `tree` | The file tree that all ranks share |
 //! | [`output`], [`stdin`] | The merged output of the ranks, and streamed input |
 
@@ -30,6 +31,7 @@ mod ranks;
 mod requests;
 mod reservations;
 mod run;
+mod signals;
 mod stdin;
 mod tree;
 
@@ -147,7 +149,7 @@ impl Jobs {
         Err(CallError::new(Errno::NoSys, detail))
     }
 
-    fn is_finalized(&self) -> bool {
+    pub fn is_finalized(&self) -> bool {
         self.calls.node.consensus.cluster_version().allows(PROTOCOL_0_5)
     }
 
@@ -192,6 +194,12 @@ impl Jobs {
             JobMessage::Departing(attempt, departure) => {
                 self.launched(job).inspect(|run| run.on_departure(attempt, from, departure));
             }
+            JobMessage::Signal(attempt, signal) => {
+                self.signal_local_ranks((job, from), attempt, signal)
+            }
+            JobMessage::SignalDeclined(rank, signal) => {
+                run(rank).inspect(|run| run.on_signal_declined(rank, signal));
+            }
             JobMessage::Expire(id) => _ = run(id.rank).inspect(|run| run.on_wait_expired(id)),
             JobMessage::Reply(id, reply) => self.requests.lock().complete((from, job, id), *reply),
             JobMessage::Withdraw(attempt, first, count) => {
@@ -231,6 +239,9 @@ impl Jobs {
             }
             (JobRequest::Checkpoint(request), _) => {
                 CallReply::Checkpoint(Box::new(self.on_checkpoint_request(from, job, *request)))
+            }
+            (JobRequest::Signal(signal), run) => {
+                run.map_or(CallReply::Unknown, |run| run.on_signal(signal))
             }
             // Changes to the files of a completed job are never read.
             (JobRequest::WillWriteFiles, run) => {

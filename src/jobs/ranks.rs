@@ -11,7 +11,7 @@ use faasm_instance::ranks::RankProbe;
 use faasm_types::id::{CallId, NodeId};
 use faasm_util::backoff::Backoff;
 use faasm_wire::calls::{CallReply, INLINE_MAX};
-use faasm_wire::jobs::{JobMessage, JobRequest, RankExitReport, SentTraffic};
+use faasm_wire::jobs::{JobMessage, JobRequest, JobSignal, RankExitReport, SentTraffic};
 use faasm_wire::mpi::{RankAssignment, WorldId};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -110,6 +110,10 @@ impl RankCall for LocalRank {
             RankEvent::Initialized => self.report.lock().initialized = true,
             RankEvent::Finalized => self.report.lock().finalized = true,
             RankEvent::HandledFailure => self.report.lock().handled_failures = true,
+            RankEvent::DeclinedSigterm => {
+                let message = JobMessage::SignalDeclined(self.rank, JobSignal::Terminate);
+                self.jobs.notify(self.launcher, self.job, message, &[]);
+            }
             RankEvent::ToleratesFailures => {
                 let message = JobMessage::ToleratesFailures(self.rank);
                 self.jobs.notify(self.launcher, self.job, message, &[]);

@@ -1,6 +1,6 @@
 //! The state of a job on its launcher, shared with message handlers and followers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -51,6 +51,8 @@ pub struct JobRun {
     has_files: AtomicBool,
     /// Whether the client may still fetch the files after the job has completed.
     retains_files: AtomicBool,
+    /// Set once the job has received SIGTERM, with the ranks that have no handler for it.
+    pub(super) declined_sigterm: Mutex<Option<BTreeSet<u32>>>,
     progress: Mutex<JobProgress>,
     pub(super) checkpoints: Option<JobCheckpoints>,
 }
@@ -97,6 +99,7 @@ impl JobRun {
             is_tolerant: AtomicBool::new(false),
             has_files: AtomicBool::new(false),
             retains_files: AtomicBool::new(false),
+            declined_sigterm: Mutex::default(),
             progress: Mutex::default(),
         })
     }
@@ -123,6 +126,7 @@ impl JobRun {
             is_tolerant: _,
             has_files: _,
             retains_files: _,
+            declined_sigterm: _,
             progress,
             checkpoints: _,
         } = self;
@@ -204,6 +208,10 @@ impl JobRun {
             spawns: Some(sender),
         };
         receiver
+    }
+
+    pub(super) fn attempt(&self) -> u32 {
+        self.progress.lock().attempt
     }
 
     /// Whether this is the latest attempt that has started its ranks here.

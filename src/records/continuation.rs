@@ -4,10 +4,8 @@
 //! job, so that a job has at most one. It uses the same header, images and files, and its fencing tokens
 //! go on from the failed job's, so that it takes over like any later attempt.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use faasm_instance::TerminationReason;
 use faasm_job_store::{CheckpointRetention, JobHeader, JobStoreError};
 use faasm_jobs::CheckpointOptions;
 use faasm_types::errno::{CallError, Errno};
@@ -15,7 +13,6 @@ use faasm_types::id::{Attempt, CallId};
 use faasm_wire::calls::CallRecord;
 use faasm_wire::calls::records::{CallRow, RowPhase};
 use faasm_wire::jobs::checkpoints::{CheckpointReply, CheckpointRequest};
-use tokio::sync::oneshot;
 
 use super::Records;
 use super::checkpoints::REQUEST_POLL_INTERVAL;
@@ -85,26 +82,10 @@ impl Records {
         Ok(record)
     }
 
-    /// Like [`Self::cancel`], but a job with checkpoints takes one more if it can do so in time, and
-    /// keeps its last one.
-    pub async fn cancel_keeping_checkpoint(
-        self: &Arc<Self>,
-        call: CallId,
-    ) -> Result<Option<CallRecord>, CallError> {
+    /// Prepares the cancellation of a job with checkpoints. It takes one more if it can do so in time, and
+    /// will keep its last one.
+    pub(super) async fn keep_checkpoint(&self, call: CallId) -> Result<(), CallError> {
         self.jobs.check_finalized("a cancelled job cannot keep its checkpoint")?;
-        let records = self.clone();
-        let (sender, receiver) = oneshot::channel();
-        // The cancellation continues if the client is killed while it waits.
-        self.calls.node.spawn(async move {
-            let _ = sender.send(records.save_and_cancel(call).await);
-        });
-        receiver.await.map_err(|_| TerminationReason::Stopping.error())?
-    }
-
-    async fn save_and_cancel(
-        self: &Arc<Self>,
-        call: CallId,
-    ) -> Result<Option<CallRecord>, CallError> {
         if let Some((row, spec)) = self.rows.peek(call).await?
             && !row.is_completed()
             && let Some(options) = StoredSpec::decode(&spec)?.0.checkpoints()
@@ -115,7 +96,7 @@ impl Records {
             }
             job.raise_retention(u32::MAX, CheckpointRetention::AfterFailureOrCancellation).await?;
         }
-        self.cancel(call).await
+        Ok(())
     }
 
     /// Waits until the job has tried to take a checkpoint, or is not running. Its history shows a failure.

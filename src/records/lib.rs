@@ -35,6 +35,7 @@
 //! | `adoption`, [`schedules`], `schedule_runs`, `cron` | Calls that have lost their coordinator, or are due |
 //! | `schedule_repair` | Schedules that a wrong clock has advanced too far |
 //! | `checkpoints`, `continuation`, `job_sweep` | Jobs with checkpoints: suspension, continuation after a failure, and deletion |
+//! | `job_signals` | Signals for a job, and its cancellation after SIGTERM |
 //! | [`metrics`] | Metrics by schedule |
 //! | `removed_users` | Deletion of a removed user's calls |
 //! | `lookup`, `inspection`, `listing`, [`follow`] | [`Records`] answers queries about any call, on any node |
@@ -59,6 +60,7 @@ mod initialization;
 mod inspection;
 mod invoke_error;
 mod invoker;
+mod job_signals;
 mod job_sweep;
 mod listing;
 mod logged;

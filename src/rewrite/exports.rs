@@ -38,10 +38,18 @@ pub const STACK_POINTER: &str = "__stack_pointer";
 pub const STACK_LOW: &str = "_faasm_stack_low";
 pub const STACK_SIZE: &str = "_faasm_stack_size";
 
+/// Marks a program that can receive the signals of its MPI job.
+pub const TAKES_SIGNALS: &str = "_faasm_takes_signals";
+/// In such a program that may have handlers: the word in which the host sets bit N for signal N, the
+/// word that says whether SIGTERM has a handler, and the function that runs the handlers.
+pub const SENT_SIGNALS: &str = "_faasm_sent_signals";
+pub const CATCHES_SIGTERM: &str = "_faasm_catches_sigterm";
+pub const RUN_SIGNALS: &str = "_faasm_run_signals";
+
 /// The address of CPython's runtime state, from which the host reads the frames of Python code.
 pub const PYTHON_RUNTIME: &str = "_PyRuntime";
 
-pub(crate) const ALL: [&str; 24] = [
+pub(crate) const ALL: [&str; 28] = [
     START,
     INITIALIZE,
     CONSTRUCTORS,
@@ -65,6 +73,10 @@ pub(crate) const ALL: [&str; 24] = [
     STACK_POINTER,
     STACK_LOW,
     STACK_SIZE,
+    TAKES_SIGNALS,
+    SENT_SIGNALS,
+    CATCHES_SIGTERM,
+    RUN_SIGNALS,
     PYTHON_RUNTIME,
 ];
 

@@ -34,6 +34,32 @@ pub enum JobMessage {
     Withdraw(u32, u32, u32),
     /// The ranks of this attempt should move off the sender. Since protocol version 13.
     Departing(u32, Departure),
+    /// A signal for the receiver's ranks of this attempt. Since protocol version 14, as is the next.
+    Signal(u32, JobSignal),
+    /// This rank does not act on a signal.
+    SignalDeclined(u32, JobSignal),
+}
+
+/// A signal that the ranks of a job can receive. The discriminant is its number on Linux.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[repr(u8)]
+pub enum JobSignal {
+    User1 = 10,
+    User2 = 12,
+    /// Only ranks with a handler receive it.
+    Terminate = 15,
+}
+
+impl JobSignal {
+    pub const ALL: [Self; 3] = [Self::User1, Self::User2, Self::Terminate];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::User1 => "SIGUSR1",
+            Self::User2 => "SIGUSR2",
+            Self::Terminate => "SIGTERM",
+        }
+    }
 }
 
 /// Identifies a request of a rank to its launcher.
@@ -60,6 +86,9 @@ pub enum JobRequest {
     Expand(Box<JobExpansion>),
     /// Since protocol version 13.
     Checkpoint(Box<CheckpointRequest>),
+    /// To the launcher, since protocol version 14. The reply is `Unknown` if no rank is running, or, for
+    /// a repeated SIGTERM, if none is handling it. Otherwise it is `Done`.
+    Signal(JobSignal),
 }
 
 /// Reserves instance permits for ranks of a job, either for all of them or for none.

@@ -3,6 +3,7 @@
 mod actors;
 mod checkpoints;
 mod endpoints;
+mod job_signals;
 mod kept_checkpoints;
 mod reservations;
 mod stop_points;

@@ -15,6 +15,9 @@
 #pragma weak faasm_set_wait_mask
 #pragma weak faasm_signal_self
 
+// Tells the host that a program without _faasm_sent_signals has no handlers, and so takes the default actions.
+const char _faasm_takes_signals = 1;
+
 // glibc buffers this much of stdout before it writes, and only a write is a cancellation point.
 #define STDIO_BUFFER_BYTES 4096
 

@@ -1,7 +1,7 @@
 // How signals, timers and pthread_cancel interrupt blocking calls.
 //
-// The host runs no handlers. It only ends a wait with EINTR, when the thread's interrupt flag is set or its interrupt
-// deadline has passed. The functions below bracket each blocking host call: they run the handlers, act on a
+// Outside MPI, the host runs no handlers. It only ends a wait with EINTR, when the thread's interrupt flag is set, its
+// interrupt deadline has passed, or its job has received a signal. The functions below bracket each blocking host call: they run the handlers, act on a
 // cancellation, and decide whether the call is repeated. They do nothing in a program without signals and cancellation.
 #ifndef FAASM_SRC_INTERRUPTS_H
 #define FAASM_SRC_INTERRUPTS_H

@@ -9,6 +9,7 @@ use faasm_api::files::{JobFilesView, WantedView};
 use faasm_api::monitor::SpansView;
 use faasm_api::query::encode;
 use faasm_types::id::{BlobHash, CallId};
+use faasm_wire::jobs::JobSignal;
 use faasm_wire::jobs::lazy_upload::LazyPartId;
 use ureq::BodyReader;
 
@@ -52,8 +53,16 @@ impl ClusterClient {
         self.json(req.duration("timeout", timeout).idempotent())
     }
 
-    pub fn cancel_keeping_checkpoint(&self, call: &str) -> CliResult<CancelledView> {
-        self.json(request("DELETE", format!("/v1/calls/{call}?keep_checkpoint")).idempotent())
+    /// Cancels a job after its ranks have handled SIGTERM.
+    pub fn terminate_job(&self, call: &str, keeps_checkpoint: bool) -> CliResult<CancelledView> {
+        let req = request("DELETE", format!("/v1/calls/{call}?sigterm"));
+        self.json(req.flag("keep_checkpoint", keeps_checkpoint).idempotent())
+    }
+
+    pub fn signal_job(&self, call: &str, signal: JobSignal) -> CliResult<CallView> {
+        self.json(
+            request("POST", format!("/v1/calls/{call}/signal")).param("name", [signal.name()]),
+        )
     }
 
     /// Streams the log until the current attempt ends, or for `timeout`. Also returns where the

@@ -10,6 +10,7 @@ use faasm_config::units::parse_duration;
 use faasm_jobs::{CheckpointOptions, HostSpec, InvalidJobSpec, JobSpec, RankMapping};
 use faasm_records::InvokeRequest;
 use faasm_records::follow::{LogFollower, LogPosition, StreamedCall};
+use faasm_wire::jobs::JobSignal;
 use futures_util::stream;
 use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 
@@ -103,6 +104,18 @@ impl JobParameters {
         })?;
         Ok(Some(job))
     }
+}
+
+/// Parses the query of `POST /v1/calls/{id}/signal`.
+pub fn parse_signal(text: Option<&str>) -> Result<JobSignal, ApiError> {
+    let invalid = || query::invalid_parameter("name", "expected SIGUSR1 or SIGUSR2");
+    let parse = |name: &str| {
+        let name = name.to_ascii_uppercase();
+        let is_named =
+            |it: &JobSignal| [it.name(), &it.name()["SIG".len()..]].contains(&name.as_str());
+        [JobSignal::User1, JobSignal::User2].into_iter().find(is_named).ok_or_else(invalid)
+    };
+    query::parse_single(text, "name", parse)?.ok_or_else(invalid)
 }
 
 /// What `GET /v1/calls/{id}/logs` asks for.

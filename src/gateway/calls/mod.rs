@@ -119,13 +119,22 @@ pub async fn continue_job(gateway: Gateway, CallPath(call): CallPath, uri: Uri) 
     state::json(StatusCode::ACCEPTED, &SubmittedView { call: call.to_string() })
 }
 
-/// `DELETE /v1/calls/{id}`: cancels the call and its descendants. With `?graceful`, it first asks the
-/// call to stop by itself. Without `?keep_checkpoint`, a job loses its checkpoint even if it has ended.
+/// `POST /v1/calls/{id}/signal`: sends a signal to the ranks of a job.
+pub async fn signal(gateway: Gateway, CallPath(call): CallPath, uri: Uri) -> HandlerResult {
+    let records = &gateway.handles.records;
+    records.signal(call, jobs::parse_signal(uri.query())?).await?;
+    state::json_ok(&CallView::from(&records.record(call).await?))
+}
+
+/// `DELETE /v1/calls/{id}`: cancels the call and its descendants. With `?graceful` or `?sigterm`, it first asks the
+/// call to stop by itself. Without either, a job loses its checkpoint even if it has ended.
 pub async fn cancel(gateway: Gateway, CallPath(call): CallPath, uri: Uri) -> HandlerResult {
     let records = &gateway.handles.records;
     let ended = match request::parse_cancellation(uri.query())? {
         Cancellation::Graceful(scope) => records.interrupt(call, scope).await?,
-        Cancellation::KeepingCheckpoint => records.cancel_keeping_checkpoint(call).await?,
+        Cancellation::Sigterm { keeps_checkpoint } => {
+            records.terminate(call, keeps_checkpoint).await?
+        }
         Cancellation::Immediate => {
             let ended = records.cancel(call).await?;
             if let Some(record) = &ended {

@@ -135,16 +135,18 @@ impl InvocationRequest {
 pub fn parse_cancellation(parameters: Option<&str>) -> Result<Cancellation, ApiError> {
     let mut is_graceful = false;
     let mut is_recursive = true;
+    let mut is_sigterm = false;
     let mut keeps_checkpoint = false;
     for (name, value) in query::parse(parameters)? {
         match name.as_str() {
             "graceful" => is_graceful = query::parse_bool(&name, &value)?,
             "recursive" => is_recursive = query::parse_bool(&name, &value)?,
+            "sigterm" => is_sigterm = query::parse_bool(&name, &value)?,
             "keep_checkpoint" => keeps_checkpoint = query::parse_bool(&name, &value)?,
             _ => {
                 return Err(query::unknown_parameter(
                     &name,
-                    "graceful, recursive, keep_checkpoint",
+                    "graceful, recursive, sigterm, keep_checkpoint",
                 ));
             }
         }
@@ -152,10 +154,13 @@ pub fn parse_cancellation(parameters: Option<&str>) -> Result<Cancellation, ApiE
     if !is_graceful && !is_recursive {
         return Err(query::invalid_parameter("recursive", "can be false only with graceful"));
     }
-    match (is_graceful, keeps_checkpoint) {
-        (true, true) => Err(query::invalid_parameter("keep_checkpoint", "conflicts with graceful")),
+    if keeps_checkpoint && !is_sigterm {
+        return Err(query::invalid_parameter("keep_checkpoint", "requires sigterm"));
+    }
+    match (is_graceful, is_sigterm) {
+        (true, true) => Err(query::invalid_parameter("sigterm", "conflicts with graceful")),
         (true, false) => Ok(Cancellation::Graceful(InterruptScope::new(is_recursive))),
-        (false, true) => Ok(Cancellation::KeepingCheckpoint),
+        (false, true) => Ok(Cancellation::Sigterm { keeps_checkpoint }),
         (false, false) => Ok(Cancellation::Immediate),
     }
 }
@@ -165,7 +170,7 @@ pub fn parse_cancellation(parameters: Option<&str>) -> Result<Cancellation, ApiE
 pub enum Cancellation {
     Immediate,
     Graceful(InterruptScope),
-    KeepingCheckpoint,
+    Sigterm { keeps_checkpoint: bool },
 }
 
 /// Parses `?wait` of `GET /v1/calls/{id}`; zero if it is absent.

@@ -35,10 +35,11 @@ fn calls(api: &mut OperationSet) {
     api.add("DELETE /v1/calls/{id}", "cancelCall", "Cancel a call and its descendants")
         .query("graceful", Switch, "First ask the call to stop by itself, for up to 10 s.")
         .query("recursive", Switch, "With `graceful`, `false` lets its descendants continue.")
+        .query("sigterm", Switch, "First give the ranks of a job 5 s to handle SIGTERM.")
         .query(
             "keep_checkpoint",
             Switch,
-            "Save a job for up to 10 s, and keep its last checkpoint.",
+            "With `sigterm`, save the job before that, and keep its checkpoint.",
         )
         .response(
             200,
@@ -87,6 +88,9 @@ fn jobs(api: &mut OperationSet) {
     .query("timeout", Time, "The timeout of the new job; by default that of the failed one.")
     .response(202, "The job that continues it, or the job itself if it has not failed.")
     .json::<SubmittedView>();
+    api.add("POST /v1/calls/{id}/signal", "signalJob", "Send a signal to the ranks of a job")
+        .query("name", Text, "`SIGUSR1` or `SIGUSR2`.")
+        .returns::<CallView>();
     api.add("PUT /v1/calls/{id}/stdin", "sendStdin", "Send stdin to a job")
         .query("at", Number, "The offset of the body's first byte.")
         .query("end", Switch, "Close stdin after this body.")

@@ -2,7 +2,7 @@
 
 use faasm_rewrite::resumable::{ANYWHERE_EXPORT, POLL_EXPORT, STATE_EXPORT};
 use faasm_rewrite::{RED_ZONE, exports};
-use wasmtime::{Func, Instance, Result, Val, WasmParams, format_err};
+use wasmtime::{AsContextMut, Func, Instance, Result, Val, WasmParams, format_err};
 
 use super::format::{SavedThread, ThreadHostState, deadline_after, time_until};
 use super::pause::StoppedThread;
@@ -10,6 +10,7 @@ use super::restore::restore_rank;
 use super::save::save_rank;
 use super::unwinder::ThreadPolls;
 use crate::WaitKind;
+use crate::host::signals;
 use crate::host::waits::block_state;
 use crate::image::InstanceGlobals;
 use crate::wasm_instance::WasmInstance;
@@ -31,6 +32,7 @@ impl WasmInstance {
             Some(image) => Some(restore_rank(&mut self.store, image).await?),
             None => None,
         };
+        signals::accept(self.store.as_context_mut(), instance);
         self.call_resumable(instance, start, (), saved).await
     }
 

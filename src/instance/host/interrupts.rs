@@ -1,10 +1,10 @@
 //! Imports of module `faasm` with which the SDK implements signals, timers and `pthread_cancel`.
 //!
-//! The host knows nothing about signals. A thread may name a flag in shared memory and set a
+//! The host knows nothing about a program's own signals. A thread may name a flag in shared memory and set a
 //! deadline; while the flag is not zero, or once the deadline has passed, its interruptible waits
 //! fail with `EINTR`. `sdk/c/src/interrupts.h` describes the guest's side.
 //!
-//! The same waits end when the [call is interrupted](crate::interruption).
+//! The same waits end when the [call is interrupted](crate::interruption), or its job [sends a signal](super::signals).
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::time::Instant;
 use wasmtime::Linker;
 
-use super::{guest, imports};
+use super::{guest, imports, signals};
 use crate::threads::futex;
 use crate::{Guest, GuestThread, InstanceState};
 
@@ -105,12 +105,12 @@ pub fn next_interruption(state: &InstanceState) -> Option<BoxFuture<'static, ()>
 /// Returns a future that completes when the thread or its call is interrupted, or `None` if neither
 /// can be.
 pub fn next_interrupt(state: &InstanceState) -> Option<BoxFuture<'static, ()>> {
-    match (next_signal(state), next_interruption(state)) {
-        (Some(signal), Some(interruption)) => Some(Box::pin(async move {
-            futures_util::future::select(signal, interruption).await;
-        })),
-        (signal, interruption) => signal.or(interruption),
-    }
+    let sources = [next_signal(state), next_interruption(state), signals::next_sent(state)];
+    sources.into_iter().flatten().reduce(|first, second| {
+        Box::pin(async move {
+            futures_util::future::select(first, second).await;
+        })
+    })
 }
 
 fn next_signal(state: &InstanceState) -> Option<BoxFuture<'static, ()>> {

@@ -12,6 +12,7 @@
 //! | `wasi` | WASI preview 1 |
 //! | `file_calls` | Module `faasm`: file operations that WASI lacks |
 //! | `interrupts` | Module `faasm`: what signals and thread cancellation need |
+//! | `signals` | No imports: the delivery of a job's signals |
 //! | `faasm_compat` | Module `env`, for existing Faasm functions |
 //! | `libraries`, `mappings` | Module `faasm`: dynamic loading and memory mapping |
 //! | `preemption` | Module `faasm:preemption`: what safepoints call |
@@ -38,6 +39,7 @@ pub(crate) mod mappings;
 mod objects;
 pub(crate) mod preemption;
 mod register;
+pub mod signals;
 mod socket_options;
 mod sockets;
 mod state;

@@ -115,13 +115,12 @@ fn checked_ptr(memory: &SharedMemory, address: u64, size: usize) -> Result<*mut 
 }
 
 /// Atomically sets bits in a word. It wakes no waiter.
-pub fn set_bits(memory: &SharedMemory, address: u64, bits: u32) -> Result<(), Trap> {
+pub fn set_bits(memory: &SharedMemory, address: u64, bits: u32) -> Result<u32, Trap> {
     let ptr = checked_ptr(memory, address, 4)?;
     // SAFETY: `checked_ptr` verified that the pointer is aligned and within the memory, which is
     // borrowed and neither moves nor shrinks. Test: `an_interruption_needs_valid_addresses`.
     let word = unsafe { AtomicU32::from_ptr(ptr.cast()) };
-    word.fetch_or(bits.to_le(), Ordering::SeqCst);
-    Ok(())
+    Ok(u32::from_le(word.fetch_or(bits.to_le(), Ordering::SeqCst)))
 }
 
 fn has_value(memory: &SharedMemory, address: u64, expected: FutexValue) -> Result<bool, Trap> {

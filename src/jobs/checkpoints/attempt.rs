@@ -221,7 +221,8 @@ impl JobLauncher {
             if let Some(departure) = self.run.jobs.departure() {
                 state.on_departure(self.calls.node.me, departure);
             }
-            let due = state.schedule.lock().due(clock::now());
+            let due =
+                state.schedule.lock().due(clock::now()).filter(|_| !self.run.is_terminating());
             match (due, &mut running) {
                 (None, _) => {}
                 (Some(CheckpointCause::Departure(_, Departure::Drain)), None)

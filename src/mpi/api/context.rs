@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use faasm_instance::host::{guest, heap, waits};
+use faasm_instance::host::{guest, heap, signals, waits};
 use faasm_instance::memory::regions::RegionKind;
 use faasm_instance::{
     CallbackArgument, CallbackValues, GuestStop, GuestThread, InstanceState, skip_busy_poll,
@@ -193,7 +193,7 @@ impl<'a> CallContext<'a> {
             Some(rank) if rank.coll.queue.is_used() && self.caller.data().callback_depth <= 1 => {
                 (rank.coll.queue.clone(), rank.coll.waiters.clone())
             }
-            _ => return self.suspend(future).await,
+            _ => return self.suspend_handling_signals(future).await,
         };
         // While waiting, run the user-defined operations that collectives request.
         loop {
@@ -201,11 +201,47 @@ impl<'a> CallContext<'a> {
                 Poll::Ready(done) => Poll::Ready(Ok(done)),
                 Poll::Pending => waiters.poll(&queue, context).map(Err),
             });
-            match self.suspend(either).await {
+            match self.suspend_handling_signals(either).await {
                 Ok(done) => return done,
                 Err(task) => api::user_ops::apply_queued_op(self, task).await,
             }
         }
+    }
+
+    async fn suspend_handling_signals<F: Future + Send>(&mut self, future: F) -> F::Output
+    where
+        F::Output: Send,
+    {
+        let mut future = std::pin::pin!(future);
+        let call = signals::watched_call(self.caller.data());
+        loop {
+            let either = std::future::poll_fn(|task| match (future.as_mut().poll(task), &call) {
+                (Poll::Pending, Some(call)) => call.signals.poll_pending(task).map(|()| None),
+                (polled, _) => polled.map(Some),
+            });
+            match self.suspend(either).await {
+                Some(done) => return done,
+                None => Box::pin(self.run_signal_handlers()).await,
+            }
+        }
+    }
+
+    /// A wait cannot be abandoned, so a rank that exits meanwhile aborts its job, as it would anyway.
+    async fn run_signal_handlers(&mut self) {
+        self.restore_rank();
+        let handled = signals::run_handlers(&mut self.caller).await;
+        self.take_rank();
+        let Err(error) = handled else { return };
+        let rank = self.rank().endpoint.rank();
+        let (code, reason) = match error.downcast_ref() {
+            Some(GuestStop::Exit(code)) => (
+                if *code == 0 { 1 } else { *code },
+                format!("rank {rank} exited with code {code} on a signal"),
+            ),
+            _ => (1, format!("a signal handler of rank {rank} failed: {error:#}")),
+        };
+        self.rank().endpoint.abort(code, &reason);
+        self.rank().coll.fatal_error = Some(MpiError::Terminate(error));
     }
 
     /// Waits without busy-polling, and records which MPI function the rank is blocked in.

@@ -12,6 +12,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use faasm_instance::host::signals;
 use faasm_instance::{Guest, InstanceState, checkpoint};
 use wasmtime::{Caller, FuncType, Linker, Val, ValType};
 
@@ -233,7 +234,17 @@ impl MpiImport {
     }
 
     /// Runs a call, synchronously if it does not need to wait.
-    fn dispatch(self, caller: Caller<'_, InstanceState>, args: CallArguments) -> ImportFuture<'_> {
+    fn dispatch(
+        self,
+        mut caller: Caller<'_, InstanceState>,
+        args: CallArguments,
+    ) -> ImportFuture<'_> {
+        if signals::is_due(caller.data()) {
+            return Box::new(async move {
+                signals::run_handlers(&mut caller).await?;
+                Pin::from(self.dispatch(caller, args)).await
+            });
+        }
         let mut cx = match CallContext::begin(caller, self.function.name, self.is_lp64) {
             Ok(cx) => cx,
             Err(error) => return Box::new(std::future::ready(Err(into_trap(error)))),

@@ -4,6 +4,7 @@
 //! regular handler then runs, and reports any error.
 
 use faasm_instance::InstanceState;
+use faasm_instance::host::signals;
 use wasmtime::Caller;
 
 use crate::api::rank::{InitPhase, MpiRank};
@@ -27,11 +28,15 @@ pub(crate) use fast_paths;
 
 /// Runs `call` on the rank, provided that MPI is initialised and the program has neither threads
 /// nor user-defined operations. File writes that must precede a signal also need the regular path,
-/// as do calls during a stop for a checkpoint, and the call that is repeated after it.
+/// as do calls during a stop for a checkpoint, the call that is repeated after it, and one that has to
+/// run a handler of the program.
 pub fn with_rank<T>(
     caller: &mut Caller<'_, InstanceState>,
     call: impl FnOnce(&mut MpiRank, &tokio::runtime::Handle) -> Option<T>,
 ) -> Option<T> {
+    if signals::is_due(caller.data()) {
+        return None;
+    }
     let (rank, workers) = caller.data_mut().single_threaded_rank()?;
     let rank = rank.downcast_mut::<MpiRank>()?;
     if rank.phase != InitPhase::Active || rank.coll.queue.is_used() || rank.io.must_release() {

@@ -99,7 +99,9 @@ impl CallContext<'_> {
     /// Opens a call of a job with checkpoints. If this returns `false`, it must [`Self::park`].
     pub(super) fn enter_gate(&mut self, class: CallClass) -> bool {
         let (thread, function) = (self.thread(), self.function_name());
-        let resumed = self.rank().interrupted.remove(&thread);
+        // A signal handler may call MPI before the thread has repeated its own call.
+        let is_outermost = self.state().callback_depth == 0;
+        let resumed = is_outermost.then(|| self.rank().interrupted.remove(&thread)).flatten();
         let (call, may_proceed) =
             self.rank().endpoint.gate().enter(function, class, resumed.is_none());
         self.resumed = resumed.unwrap_or_default();

@@ -97,7 +97,8 @@ impl SolverJob<'_> {
 
     /// Cancels the job like SIGTERM to `mpirun`, and returns its history.
     pub fn terminate(&self) -> CheckpointsView {
-        self.gateway.expect(&format!("DELETE /v1/calls/{}?keep_checkpoint", self.call), b"");
+        self.gateway
+            .expect(&format!("DELETE /v1/calls/{}?sigterm&keep_checkpoint", self.call), b"");
         self.wait_for_end().checkpoints.expect("the job has a history")
     }
 

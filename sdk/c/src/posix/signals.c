@@ -25,6 +25,10 @@ static struct PendingSignals process_pending;
 static int queued_count;
 // A signal that terminates the program once the lock is released.
 static int fatal_signal;
+// The host sets bit N of the first word when signal N is sent to an MPI job. It reads the second, because it sends
+// SIGTERM only to a program that has a handler for it.
+atomic_uint _faasm_sent_signals;
+int _faasm_catches_sigterm;
 _Thread_local stack_t faasm_alternate_stack = {.ss_flags = SS_DISABLE};
 
 #ifdef FAASM_OWN_THREADS
@@ -224,6 +228,16 @@ void faasm_post_timer_signal(int number, struct QueuedSignal *entry)
     post(&process_pending, find_receiver(number), &info, entry);
 }
 
+void faasm_post_sent_signals(void)
+{
+    faasm_lock_signals();
+    for (unsigned sent = atomic_exchange(&_faasm_sent_signals, 0); sent != 0; sent &= sent - 1) {
+        const siginfo_t info = {.si_signo = __builtin_ctz(sent), .si_code = SI_USER, .si_uid = getuid()};
+        post(&process_pending, find_receiver(info.si_signo), &info, NULL);
+    }
+    faasm_unlock_signals();
+}
+
 int faasm_send_signal(struct ThreadSignals *thread, int number, int code, union sigval value)
 {
     if (number == 0)
@@ -354,6 +368,7 @@ int sigaction(int number, const struct sigaction *__restrict action, struct siga
     if (action != NULL) {
         actions[number] = *action;
         actions[number].sa_mask &= ~UNBLOCKABLE;
+        _faasm_catches_sigterm = actions[SIGTERM].sa_handler != SIG_DFL && !is_ignored(SIGTERM);
     }
     if (action != NULL && is_ignored(number)) {
         discard(&process_pending, signal_bit(number));

@@ -93,7 +93,7 @@ void faasm_begin_wait(int is_cancellation_point);
 int faasm_end_wait(int was_interrupted);
 // Undoes the preparations for a wait that the thread leaves because it is cancelled.
 void faasm_stop_waiting(void);
-// Expires timers and runs handlers. It only reads two words if no timer is armed and no signal is pending.
+// Expires timers and runs handlers. It only reads three words if no timer is armed and no signal is pending.
 void faasm_poll_interrupts(void);
 // Replaces the mask for a wait and stores the previous one, or restores the mask if `saved` is NULL.
 void faasm_set_wait_mask(const sigset_t *mask, sigset_t *saved);
@@ -113,6 +113,9 @@ enum HandlerOutcome faasm_run_handlers(void);
 // Sends a signal to a thread, or to the process if that is NULL. Returns 0, EINVAL or EAGAIN.
 int faasm_send_signal(struct ThreadSignals *thread, int number, int code, union sigval value);
 int faasm_signal_self(int number, int code);
+// The signals that the host has sent, and the function that makes them pending. It runs no handler.
+extern atomic_uint _faasm_sent_signals;
+void faasm_post_sent_signals(void);
 // Changes the mask, without running handlers.
 void faasm_change_mask(sigset_t mask);
 

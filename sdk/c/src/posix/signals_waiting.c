@@ -50,6 +50,8 @@ void faasm_begin_wait(int is_cancellation_point)
 {
     struct ThreadSignals *const self = faasm_own_signals();
     self->is_waiting = 1;
+    if (_faasm_sent_signals != 0)
+        faasm_post_sent_signals();
 #ifdef FAASM_OWN_THREADS
     if (!is_watched)
         host_interrupt_on(&self->flag);
@@ -69,6 +71,8 @@ void faasm_begin_wait(int is_cancellation_point)
 
 static int needs_attention(void)
 {
+    if (_faasm_sent_signals != 0)
+        faasm_post_sent_signals();
     if (faasm_expire_timers != NULL)
         faasm_expire_timers();
     return faasm_own_signals()->flag;
@@ -101,6 +105,9 @@ void faasm_poll_interrupts(void)
     if (needs_attention() && !has_wait_mask)
         faasm_run_handlers();
 }
+
+// The host calls this from an MPI function, when it has sent a signal.
+void _faasm_run_signals(void) { faasm_poll_interrupts(); }
 
 void faasm_set_wait_mask(const sigset_t *mask, sigset_t *saved)
 {

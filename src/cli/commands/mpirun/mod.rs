@@ -91,6 +91,7 @@ or the code passed to MPI_Abort. It is 125 if output files could not be retrieve
 exits early, the job is cancelled; on SIGINT, SIGTERM or SIGHUP, its files are retrieved first.
 A job with checkpoints outlives this command, unless SIGINT or SIGTERM cancels it while it runs.
 After SIGTERM, a timeout or a failure, `faasm resume --from-checkpoint` continues it.
+SIGUSR1 and SIGUSR2 are forwarded to the ranks, and their handlers of SIGTERM get 5 seconds.
 
 Use --in-place or --save to download the files that the ranks wrote. Otherwise they stay on the
 cluster for 10 minutes, or for a day with checkpoints, and a message says how to download them.

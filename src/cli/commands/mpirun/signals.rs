@@ -1,10 +1,11 @@
-//! Handles termination signals in `faasm mpirun`. The job is cancelled first, so that its output
-//! files can still be retrieved.
+//! Handles signals in `faasm mpirun`. SIGUSR1 and SIGUSR2 are forwarded to the ranks. The others cancel
+//! the job first, so that its output files can still be retrieved.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
+use faasm_wire::jobs::JobSignal;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::attach::JobHistory;
@@ -39,13 +40,25 @@ impl TerminationSignal {
             // An ignored signal stays ignored, as `nohup` requires.
             _ => Ok(None),
         };
-        let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
+        let kinds = [
+            SignalKind::interrupt(),
+            SignalKind::terminate(),
+            SignalKind::hangup(),
+            SignalKind::user_defined1(),
+            SignalKind::user_defined2(),
+        ];
         let signals = {
             let _inside = runtime.enter();
             kinds.map(listen)
         };
-        let [interrupt, terminate, hangup] = signals.map(|signal| signal.map_err(failed));
+        let [interrupt, terminate, hangup, user1, user2] =
+            signals.map(|signal| signal.map_err(failed));
         let mut signals = (interrupt?, terminate?, hangup?);
+        for (listener, signal) in [(user1?, JobSignal::User1), (user2?, JobSignal::User2)] {
+            if let Some(listener) = listener {
+                runtime.spawn(forward(listener, signal, client.clone(), call.clone()));
+            }
+        }
         let received = Arc::new(AtomicI32::new(0));
         let first = received.clone();
         std::thread::spawn(move || {
@@ -67,9 +80,9 @@ impl TerminationSignal {
                     out::note(format_args!("faasm: detached; continue with `faasm resume {call}`"));
                     std::process::exit(SIGNAL_EXIT_BASE + number);
                 }
-                let is_saved = has_checkpoints && number == SignalKind::terminate().as_raw_value();
+                let is_sigterm = number == SignalKind::terminate().as_raw_value();
                 std::thread::spawn(move || {
-                    if is_saved && save_and_cancel(&client, &call) {
+                    if is_sigterm && terminate_job(&client, &call, has_checkpoints) {
                         return;
                     }
                     if has_checkpoints {
@@ -97,20 +110,39 @@ pub fn cancel(client: &ClusterClient, call: &str) {
     }
 }
 
-/// Cancels a job after a last checkpoint, which it keeps. Returns `false` if the cluster does not support
-/// that, because it runs version 0.4 or has not finalized its upgrade.
-fn save_and_cancel(client: &ClusterClient, call: &str) -> bool {
-    out::note("faasm: taking a checkpoint, and then cancelling the job");
-    match client.cancel_keeping_checkpoint(call) {
+/// Cancels a job after a last checkpoint and its handlers of SIGTERM. Returns `false` if the cluster does not
+/// support that, because it runs version 0.4 or has not finalized its upgrade.
+fn terminate_job(client: &ClusterClient, call: &str, has_checkpoints: bool) -> bool {
+    if has_checkpoints {
+        out::note("faasm: taking a checkpoint, and then cancelling the job");
+    }
+    match client.terminate_job(call, has_checkpoints) {
         Ok(_) => true,
-        Err(error) if matches!(error.code(), Some("FAASM_ENOSYS" | "FAASM_EINVAL")) => {
-            out::note(format_args!("faasm: warning: failed to keep the checkpoint: {error}"));
-            false
-        }
+        Err(error) if matches!(error.code(), Some("FAASM_ENOSYS" | "FAASM_EINVAL")) => false,
         Err(error) => {
             out::note(format_args!("faasm: error: failed to cancel the job: {error}"));
             true
         }
+    }
+}
+
+/// Each request has a thread, so that an unreachable cluster does not delay the other signals.
+async fn forward(
+    mut listener: Signal,
+    signal: JobSignal,
+    client: Arc<ClusterClient>,
+    call: String,
+) {
+    while listener.recv().await.is_some() {
+        let (client, call) = (client.clone(), call.clone());
+        std::thread::spawn(move || {
+            if let Err(error) = client.signal_job(&call, signal) {
+                out::note(format_args!(
+                    "faasm: warning: failed to forward {}: {error}",
+                    signal.name()
+                ));
+            }
+        });
     }
 }
 
