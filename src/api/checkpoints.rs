@@ -58,6 +58,9 @@ pub struct CheckpointView {
     pub log_complete: bool,
     /// The offset from which stdin has to be sent again after a restart.
     pub stdin_offset: u64,
+    /// The bytes of stdin that came with the job's input, and precede the streamed ones.
+    #[serde(default)]
+    pub stdin_initial: u64,
     /// Whether it includes the end of stdin.
     pub stdin_closed: bool,
 }
@@ -107,6 +110,7 @@ impl From<CheckpointSummary> for CheckpointView {
             log_offset: summary.log_offset,
             log_complete: summary.log_complete,
             stdin_offset: summary.stdin_offset,
+            stdin_initial: summary.stdin_initial.unwrap_or(0),
             stdin_closed: summary.stdin_closed,
         }
     }

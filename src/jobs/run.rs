@@ -14,7 +14,7 @@ use faasm_types::id::{CallId, NodeId};
 use faasm_util::clock;
 use faasm_util::plural::counted;
 use faasm_wire::jobs::checkpoints::{CheckpointError, CheckpointHistory, Departure};
-use faasm_wire::jobs::{JobMessage, JobRecord, RankRequestId};
+use faasm_wire::jobs::{JobMessage, JobRecord, RankRequestId, bundle};
 use faasm_wire::mpi::MAX_RANKS;
 use faasm_wire::mpi::processes::{MAX_JOB_RANKS, ProcessError, ProcessRequest, SpawnRequest};
 use parking_lot::Mutex;
@@ -43,6 +43,8 @@ pub struct JobRun {
     pub spec: JobSpec,
     pub output: JobOutput,
     pub stdin: Mutex<JobStdin>,
+    /// The bytes that precede the stream, if there is one.
+    pub(super) initial_stdin_len: Option<u64>,
     /// Set while the job is queued.
     pub(super) queue_entry: Mutex<Option<JobQueueEntry>>,
     /// Whether some rank handles errors itself, so that the job survives the failure of another.
@@ -92,6 +94,7 @@ impl JobRun {
             jobs,
             call: spec.call,
             stdin: Mutex::new(JobStdin::new(job.stdin)),
+            initial_stdin_len: job.stdin.then(|| bundle::stdin_len(&spec.input)),
             checkpoints: job.checkpoints.map(JobCheckpoints::new),
             spec: job,
             output,
@@ -122,6 +125,7 @@ impl JobRun {
             spec: _,
             output,
             stdin: _,
+            initial_stdin_len: _,
             queue_entry: _,
             is_tolerant: _,
             has_files: _,

@@ -14,6 +14,7 @@ use faasm_wire::calls::records::{CallRow, RowOp, RowPhase, RowResponse};
 use faasm_wire::jobs::checkpoints::{CheckpointHistory, CheckpointReply, CheckpointRequest};
 
 use super::Records;
+use super::call_store::CallStoreError;
 use super::encoding::StoredSpec;
 
 /// The due time of a suspended job, which never comes.
@@ -112,21 +113,49 @@ impl Records {
         &self,
         row: &CallRow,
     ) -> Result<Option<Box<CheckpointHistory>>, CallError> {
+        let Some(options) = self.checkpoint_options(row).await? else { return Ok(None) };
+        let header = match self.job_header(row, options).await {
+            // The job must still be found, in order to be cancelled.
+            Err(JobStoreError::Corrupt(_)) => None,
+            header => header?,
+        };
+        Ok(Some(history_of(header, options, is_suspended(row))))
+    }
+
+    /// The history for the record of a call that fails without running. A job must be able to fail
+    /// while its header is unavailable, and its record must still lead to its checkpoint.
+    pub(super) async fn final_history(
+        &self,
+        row: &CallRow,
+    ) -> Result<Option<Box<CheckpointHistory>>, CallStoreError> {
+        let options = match self.checkpoint_options(row).await {
+            Err(CallStoreError::Damaged { .. }) => None,
+            options => options?,
+        };
+        let Some(options) = options else { return Ok(None) };
+        let header = self.job_header(row, options).await.unwrap_or(None);
+        Ok(Some(history_of(header, options, false)))
+    }
+
+    async fn checkpoint_options(
+        &self,
+        row: &CallRow,
+    ) -> Result<Option<CheckpointOptions>, CallStoreError> {
         if self.jobs.store().is_none() {
             return Ok(None);
         }
         let spec = self.rows.peek(row.call).await?.and_then(|it| StoredSpec::decode(&it.1).ok());
-        let Some(options) = spec.and_then(|(spec, _)| spec.checkpoints()) else { return Ok(None) };
-        let history = match self.job_header(row, options).await {
-            Ok(Some(header)) => header.history,
-            // The job must still be found, in order to be cancelled.
-            Ok(None) | Err(JobStoreError::Corrupt(_)) => CheckpointHistory::default(),
-            Err(error) => return Err(error.into()),
-        };
-        let CheckpointOptions { every_ms, storage, .. } = options;
-        let suspended = is_suspended(row);
-        Ok(Some(Box::new(CheckpointHistory { every_ms, suspended, storage, ..history })))
+        Ok(spec.and_then(|(spec, _)| spec.checkpoints()))
     }
+}
+
+fn history_of(
+    header: Option<JobHeader>,
+    CheckpointOptions { every_ms, storage, .. }: CheckpointOptions,
+    suspended: bool,
+) -> Box<CheckpointHistory> {
+    let history = header.map(|header| header.history).unwrap_or_default();
+    Box::new(CheckpointHistory { every_ms, suspended, storage, ..history })
 }
 
 fn completed_error() -> CallError {

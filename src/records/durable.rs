@@ -187,6 +187,7 @@ async fn record_outcome(
     };
     let mut response = retry_while_coordinator(records, row, write).await?.flatten();
     if matches!(response, Err(CallStoreError::Full(_) | CallStoreError::DiskFull))
+        && outcome.result == Ok(0)
         && let Some(history) = spec.role.job().and_then(|job| job.history())
     {
         records.discard_images(row, history.storage).await;

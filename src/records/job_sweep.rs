@@ -32,7 +32,7 @@ struct SweptJob {
 }
 
 impl Records {
-    /// Frees the quota that a job's images take, if it would otherwise fail to store its outcome.
+    /// Frees the quota that the images of a successful job take, if its outcome does not fit beside them.
     pub(super) async fn discard_images(&self, row: &CallRow, storage: Option<CallId>) {
         let Some(store) = self.jobs.store() else { return };
         let job = store.job(&row.user, storage.unwrap_or(row.call));
@@ -109,13 +109,15 @@ impl Records {
         if previous.is_some_and(|swept| clock::now() < swept.next_pass) {
             return Ok(previous);
         }
-        let header = match job.header().await {
-            Err(JobStoreError::Corrupt(_)) => None,
-            header => header?,
-        };
-        let owner = header.as_ref().and_then(|header| header.owner).unwrap_or(job.call);
-        let row = self.last_continuation(owner).await?;
+        let owner_in = |header: &Option<JobHeader>| header.as_ref().and_then(|header| header.owner);
+        let owner = owner_in(&readable_header(job).await?);
+        let row = self.last_continuation(owner.unwrap_or(job.call)).await?;
         if row.as_ref().is_some_and(|row| !row.is_completed()) {
+            return Ok(None);
+        }
+        // The job may have committed a checkpoint, or got a successor, before its row was read.
+        let header = readable_header(job).await?;
+        if owner_in(&header) != owner {
             return Ok(None);
         }
         if let Some(header) = &header {
@@ -143,6 +145,13 @@ impl Records {
             LATE_WRITE_DELAY
         };
         Ok(Some(SweptJob { next_pass: clock::now() + delay, has_freed_images: true }))
+    }
+}
+
+async fn readable_header(job: &StoredJob) -> Result<Option<JobHeader>, JobStoreError> {
+    match job.header().await {
+        Err(JobStoreError::Corrupt(_)) => Ok(None),
+        header => header,
     }
 }
 

@@ -131,9 +131,7 @@ impl Records {
         error: CallError,
     ) -> Result<bool, CallStoreError> {
         let result = BriefResult::from(&Err(error.clone()));
-        // A job must be able to fail while its header is unavailable.
-        let mut history = self.stored_history(row).await.unwrap_or(None);
-        history.iter_mut().for_each(|history| history.suspended = false);
+        let history = self.final_history(row).await?;
         if !self.rows.fail(row, error, history).await? {
             return Ok(false);
         }

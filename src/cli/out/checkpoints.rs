@@ -54,10 +54,18 @@ pub fn kept_notice(record: &CallView) -> Option<String> {
             "faasm: job {next} continues this job; follow it with `faasm resume {next}`"
         ));
     }
+    let is_timed_out = record.error.as_ref().is_some_and(|it| it.code == "FAASM_ETIMEDOUT");
+    if history.last.is_none() && history.attempt.is_some() && is_timed_out {
+        return Some(
+            "faasm: the job has no checkpoint to continue from; --checkpoint-every takes them earlier, \
+             and --checkpoint-anywhere lets ranks stop in more places"
+                .to_owned(),
+        );
+    }
     let last = history.last.filter(|_| history.kept)?;
     Some(format!(
         "faasm: the job keeps checkpoint {} ({}); continue with `faasm resume {call} --from-checkpoint`, \
-         or discard it with `faasm cancel {call}`",
+         with --save DIR to download its files, or discard it with `faasm cancel {call}`",
         last.number,
         utc_time(last.taken_ms)
     ))

@@ -134,6 +134,10 @@ impl CheckpointRound<'_, '_> {
         progress.pause.stopping += elapsed(stopped_at);
         progress.held_since = Some(clock::now());
         let ranks = ranks?;
+        // A continuation must not start from ranks that are already shutting down.
+        if self.run.is_terminating() {
+            return Err(CheckpointError("the job has received SIGTERM".into()));
+        }
         let memory = Vec::from_iter(ranks.iter().map(|rank| rank.memory_bytes));
         if matches!(self.cause, CheckpointCause::Departure(_, Departure::Drain))
             && !(self.can_move)(RankGroups { memory: &memory, ..self.storage.groups() })
@@ -160,6 +164,7 @@ impl CheckpointRound<'_, '_> {
             log_offset: log.len() as u64,
             log_complete: !run.output.is_log_full,
             stdin_offset: run.stdin.end(),
+            stdin_initial: self.run.initial_stdin_len,
             stdin_closed: run.stdin.is_closed,
         };
         let indexes = ranks.iter().map(|rank| rank.index).collect();

@@ -282,6 +282,12 @@ fn expand(budget: &mut u64, len: u64) -> Result<(), &'static str> {
     Ok(())
 }
 
+/// The length of the stdin in a job's input.
+pub fn stdin_len(input: &Bytes) -> u64 {
+    let Ok(members) = members(input) else { return input.len() as u64 };
+    members.iter().find(|member| member.path == STDIN).map_or(0, |it| it.content.len() as u64)
+}
+
 /// Strips a bundle down to the metadata that ranks need, and the stdin for rank 0. Input that is
 /// not a bundle goes only to rank 0.
 pub fn without_files(bundle: &Bytes, is_rank_zero: bool) -> Bytes {

@@ -202,6 +202,9 @@ pub struct CheckpointSummary {
     pub log_complete: bool,
     /// After a restart, the client must send its stdin again from this offset.
     pub stdin_offset: u64,
+    /// The bytes of stdin that came with the job's input, before the stream. Version 0.4 omits this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stdin_initial: Option<u64>,
     /// Whether it includes the end of stdin.
     pub stdin_closed: bool,
 }

@@ -259,6 +259,9 @@ pub fn cancel(globals: &GlobalArgs, args: &CancelArgs) -> CliResult<()> {
     if ended.checkpoints.as_ref().is_some_and(|history| history.kept) {
         text += "; its checkpoint was discarded";
     }
+    if let Some(next) = ended.checkpoints.as_ref().and_then(|it| it.continued_by.as_ref()) {
+        text += &format!("; job {next} continues it, and `faasm cancel {next}` cancels that");
+    }
     out::report(globals, &cancelled, text)
 }
 

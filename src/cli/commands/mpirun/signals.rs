@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 use faasm_wire::jobs::JobSignal;
+use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::attach::JobHistory;
@@ -31,34 +32,10 @@ impl TerminationSignal {
         call: String,
         history: Option<JobHistory>,
     ) -> CliResult<Self> {
-        let failed = |error| CliError::local(format!("failed to install signal handlers: {error}"));
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(failed)?;
-        let ignored = ignored_signals();
-        let listen = |kind: SignalKind| match ignored >> (kind.as_raw_value() - 1) & 1 {
-            0 => signal(kind).map(Some),
-            // An ignored signal stays ignored, as `nohup` requires.
-            _ => Ok(None),
-        };
-        let kinds = [
-            SignalKind::interrupt(),
-            SignalKind::terminate(),
-            SignalKind::hangup(),
-            SignalKind::user_defined1(),
-            SignalKind::user_defined2(),
-        ];
-        let signals = {
-            let _inside = runtime.enter();
-            kinds.map(listen)
-        };
-        let [interrupt, terminate, hangup, user1, user2] =
-            signals.map(|signal| signal.map_err(failed));
-        let mut signals = (interrupt?, terminate?, hangup?);
-        for (listener, signal) in [(user1?, JobSignal::User1), (user2?, JobSignal::User2)] {
-            if let Some(listener) = listener {
-                runtime.spawn(forward(listener, signal, client.clone(), call.clone()));
-            }
-        }
+        forward_user_signals(&client, &call)?;
+        let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
+        let (runtime, [interrupt, terminate, hangup]) = listen(kinds)?;
+        let mut signals = (interrupt, terminate, hangup);
         let received = Arc::new(AtomicI32::new(0));
         let first = received.clone();
         std::thread::spawn(move || {
@@ -66,14 +43,12 @@ impl TerminationSignal {
                 let number = next_signal(&mut signals).await;
                 first.store(number, Ordering::Release);
                 let is_hangup = number == SignalKind::hangup().as_raw_value();
-                // The history may not show a suspension of the last second yet.
-                let is_suspended = |history: JobHistory| match client.await_call(
-                    &call,
-                    Duration::ZERO,
-                    LOOKUP_TIMEOUT,
-                ) {
-                    Ok(record) => record.checkpoints.is_some_and(|it| it.suspended),
-                    Err(_) => history.borrow().suspended,
+                // The history may not show what has happened in the last second.
+                let look_up = || client.await_call(&call, Duration::ZERO, LOOKUP_TIMEOUT).ok();
+                let record = history.as_ref().and_then(|_| look_up());
+                let is_suspended = |history: JobHistory| match &record {
+                    Some(record) => record.checkpoints.as_ref().is_some_and(|it| it.suspended),
+                    None => history.borrow().suspended,
                 };
                 let has_checkpoints = history.is_some();
                 if history.is_some_and(|history| is_hangup || is_suspended(history)) {
@@ -81,8 +56,10 @@ impl TerminationSignal {
                     std::process::exit(SIGNAL_EXIT_BASE + number);
                 }
                 let is_sigterm = number == SignalKind::terminate().as_raw_value();
+                // Cancelling a job that has just failed would discard the checkpoint that it keeps.
+                let is_done = record.is_some_and(|record| record.phase == "done");
                 std::thread::spawn(move || {
-                    if is_sigterm && terminate_job(&client, &call, has_checkpoints) {
+                    if is_done || is_sigterm && terminate_job(&client, &call, has_checkpoints) {
                         return;
                     }
                     if has_checkpoints {
@@ -101,6 +78,33 @@ impl TerminationSignal {
         let number = self.0.load(Ordering::Acquire);
         (number != 0).then(|| u8::try_from(SIGNAL_EXIT_BASE + number).unwrap_or(u8::MAX))
     }
+}
+
+/// Forwards SIGUSR1 and SIGUSR2 to the ranks of `call`, on a background thread.
+pub fn forward_user_signals(client: &Arc<ClusterClient>, call: &str) -> CliResult<()> {
+    let (runtime, listeners) = listen([SignalKind::user_defined1(), SignalKind::user_defined2()])?;
+    for (listener, signal) in listeners.into_iter().zip([JobSignal::User1, JobSignal::User2]) {
+        if let Some(listener) = listener {
+            runtime.spawn(forward(listener, signal, client.clone(), call.to_owned()));
+        }
+    }
+    std::thread::spawn(move || runtime.block_on(std::future::pending::<()>()));
+    Ok(())
+}
+
+/// Installs handlers, except for signals that are ignored and must stay so, as `nohup` requires.
+fn listen<const N: usize>(kinds: [SignalKind; N]) -> CliResult<(Runtime, [Option<Signal>; N])> {
+    let failed = |error| CliError::local(format!("failed to install signal handlers: {error}"));
+    let runtime = Builder::new_current_thread().enable_all().build().map_err(failed)?;
+    let ignored = ignored_signals();
+    let mut listeners = [const { None }; N];
+    for (listener, kind) in listeners.iter_mut().zip(kinds) {
+        if ignored >> (kind.as_raw_value() - 1) & 1 == 0 {
+            let _inside = runtime.enter();
+            *listener = Some(signal(kind).map_err(failed)?);
+        }
+    }
+    Ok((runtime, listeners))
 }
 
 /// Cancels a job and reports a failure on stderr.

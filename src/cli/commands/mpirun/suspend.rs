@@ -10,9 +10,9 @@ use faasm_types::id::CallId;
 use tokio::sync::watch;
 
 use super::attach::{JobAttachment, MAX_RESULT_OUTAGE, retry_during_outage};
-use super::job_output;
 use super::stdin::StdinRemainder;
 use super::stdin_replay::StdinReplay;
+use super::{job_output, signals};
 use crate::client::ClusterClient;
 use crate::client::follow::{self, PrintOutcome};
 use crate::exit::CliResult;
@@ -37,7 +37,8 @@ pub struct SuspendArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 This prints the job's output from its last checkpoint on, and exits with the job's exit code. It
-also attaches to a job that is running or has completed. Interrupting it does not affect the job.
+also attaches to a job that is running or has completed. Interrupting it does not affect the job,
+but SIGUSR1 and SIGUSR2 are forwarded to the ranks.
 
 A job that has failed, timed out or received SIGTERM keeps its last checkpoint as long as its record.
 With --from-checkpoint, a new job continues from there, and has an id of its own.
@@ -105,20 +106,20 @@ pub fn resume(globals: &GlobalArgs, args: &ResumeArgs) -> CliResult<u8> {
         };
         return out::report(globals, &record, format!("{done} {call}")).map(|()| 0);
     }
-    if let Some(last) = known.last.filter(|last| !last.stdin_closed && !args.stdin && !is_done) {
+    let saved_stdin = known.last.map_or(0, |last| last.stdin_initial + last.stdin_offset);
+    if known.last.is_some_and(|last| !last.stdin_closed) && !args.stdin && !is_done {
         out::note(format_args!(
-            "faasm: the job's stdin is still open, after {} of streamed input; if its mpirun has \
-             exited, use --stdin to send the rest",
-            size(last.stdin_offset)
+            "faasm: the job's stdin is still open, and its last checkpoint has the first \
+             {saved_stdin} bytes; if its mpirun has exited, use --stdin to send the rest"
         ));
     }
     let client = Arc::new(client.with_all_nodes());
+    signals::forward_user_signals(&client, &call)?;
     let (updates, history) = watch::channel(known);
     if args.stdin {
-        let saved = history.borrow().last.map_or(0, |last| last.stdin_offset);
         out::note(format_args!(
             "faasm: warning: if the job has restarted, it has lost the stdin that its mpirun \
-             streamed after the first {saved} bytes"
+             sent after the first {saved_stdin} bytes"
         ));
         let (client, call) = (client.clone(), call.clone());
         StdinReplay { client, call, history }.spawn(StdinRemainder::open());
