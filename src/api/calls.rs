@@ -162,7 +162,10 @@ impl From<&CallRecord> for CallView {
                 .max(Attempt(record.job.as_ref().map_or(0, |job| job.attempt)))
                 .tries(),
             trace: format!("{:032x}", record.trace),
-            job: record.job.as_ref().map(JobView::from),
+            job: record
+                .job
+                .as_ref()
+                .map(|job| JobView { shares_cores: record.details.shares_cores, ..job.into() }),
             checkpoints: record.details.checkpoints.as_deref().map(CheckpointsView::from),
             http: record.http.as_deref().map(HttpView::from),
             children: (record.details.children.as_deref())
@@ -423,6 +426,9 @@ pub struct ReadyView {
     /// Whether the node is draining, and so rejects new invocations.
     #[serde(default)]
     pub draining: bool,
+    /// Whether the MPI jobs that it launches wait for cores and memory by default.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub queues_jobs: bool,
     /// The Raft leader, if one is known.
     pub leader: Option<String>,
     /// The base URL of the node's web listener, if it has one.

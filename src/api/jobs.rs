@@ -17,6 +17,9 @@ pub struct JobView {
     pub nodes: Vec<RanksView>,
     /// The traffic sent by the ranks that have exited.
     pub traffic: Vec<TrafficView>,
+    /// Whether it has started on cores that other jobs were using.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shares_cores: bool,
 }
 
 /// The ranks of a job on one node.
@@ -81,6 +84,7 @@ impl From<&JobRecord> for JobView {
             note: job.note.clone(),
             nodes: job.nodes.iter().map(ranks).collect(),
             traffic: job.traffic.iter().map(traffic).collect(),
+            shares_cores: false,
         }
     }
 }

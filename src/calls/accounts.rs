@@ -37,16 +37,28 @@ pub struct CallPermit {
     _instance: Option<InstancePermit>,
     _user: (ByteShare, Arc<UserAccount>),
     function: Option<FunctionPermit>,
+    /// The cores and memory that a rank has claimed.
+    claim: Option<Box<dyn Send + Sync>>,
 }
 
 impl UserAccount {
     fn try_acquire(self: &Arc<Self>, instance: Option<InstancePermit>) -> Option<CallPermit> {
         let share = self.live.share_within(1, self.quota().min(self.live.limit()))?;
-        Some(CallPermit { _instance: instance, _user: (share, self.clone()), function: None })
+        Some(CallPermit {
+            _instance: instance,
+            _user: (share, self.clone()),
+            function: None,
+            claim: None,
+        })
     }
 }
 
 impl CallPermit {
+    /// Keeps a rank's claim until the permit is released.
+    pub fn hold(&mut self, claim: impl Send + Sync + 'static) {
+        self.claim = Some(Box::new(claim));
+    }
+
     /// Counts the call as an instance of its function, unless it is counted already. Returns
     /// `false` if the function has `limit` instances.
     pub fn count_instance(&mut self, usage: &Arc<FunctionUsage>, limit: u32) -> bool {
@@ -206,7 +218,7 @@ impl CallAccounts {
     }
 
     /// Acquires the permit for a call that originates here. Returns `None` if only other nodes may
-    /// have capacity.
+    /// have capacity, or for a job that uses the queue.
     pub fn acquire_permit(&self, spec: &CallSpec) -> Result<Option<CallPermit>, CallError> {
         let user = &spec.user;
         if spec.role.target().is_some() {
@@ -224,7 +236,12 @@ impl CallAccounts {
                 _instance: None,
                 _user: (share, user.clone()),
                 function: None,
+                claim: None,
             }));
+        }
+        // Waiting jobs could otherwise take all the permits that their ranks need.
+        if spec.queued_time_limit().is_some() {
+            return Ok(None);
         }
         if spec.role.job().is_some() {
             let detail = format!("user {} has too many concurrent calls on this node", user.name);
@@ -258,7 +275,12 @@ impl CallAccounts {
     pub fn try_activation_permit(&self, user: &Arc<UserAccount>, limit: u64) -> Option<CallPermit> {
         let instance = self.node.scheduler.try_instance_permit()?;
         let share = user.activations.share_within(1, limit)?;
-        Some(CallPermit { _instance: Some(instance), _user: (share, user.clone()), function: None })
+        Some(CallPermit {
+            _instance: Some(instance),
+            _user: (share, user.clone()),
+            function: None,
+            claim: None,
+        })
     }
 
     /// Whether the user's queue is almost full, or takes most of what its started calls leave of its

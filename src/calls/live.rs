@@ -170,7 +170,8 @@ impl LiveCall {
         });
         let LocalFunction { key, entry, usage } = function;
         let description = CallDescription { call, key, entry, start, args: Vec::new(), input };
-        let mut tree = TreeSpec { depth: parent.tree.depth.saturating_add(1), ..parent.tree };
+        let depth = parent.tree.depth.saturating_add(1);
+        let mut tree = TreeSpec { depth, deadline: parent.deadline(), ..parent.tree };
         if parent.role.activation().is_some() {
             let [own, child] =
                 [&parent.entry, &description.entry].map(|it| default_deadline(&it.limits));
@@ -335,7 +336,7 @@ impl LiveCall {
             return reason.filter(|_| self.phase() != CallPhase::Done);
         }
         let reason = match self.started_at.get() {
-            _ if now >= self.spec.tree.deadline => TerminationReason::TimedOut,
+            _ if now >= self.spec.deadline() => TerminationReason::TimedOut,
             Some(started_at) if now.saturating_duration_since(*started_at) >= limit => {
                 TerminationReason::RunLimit
             }

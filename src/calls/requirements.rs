@@ -85,6 +85,9 @@ impl CallSpec {
 
     /// Fails if no node that may run the call is large enough for its reservations.
     pub fn check_feasible(&self, node: &CallPorts) -> Result<(), CallError> {
+        if let Some(job) = self.role.job() {
+            return job.check_feasible(self);
+        }
         match self.reservation() {
             (None, 0) => Ok(()),
             _ => node.scheduler.check_feasible(&self.requirements()),

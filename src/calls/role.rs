@@ -196,6 +196,16 @@ pub trait JobCall: Send + Sync {
     fn status(&self) -> String;
     /// The job's part of its call record.
     fn record(&self) -> JobRecord;
+    /// Fails if no node could ever hold one of its ranks.
+    fn check_feasible(&self, spec: &CallSpec) -> Result<(), CallError>;
+    /// Sets the time of its request, which orders the queue, before the job is launched.
+    fn set_submitted_us(&self, submitted_us: u64);
+    /// How long its ranks may run, if it uses the queue.
+    fn queued_time_limit(&self) -> Option<Duration>;
+    /// Set once the ranks of such a job have started.
+    fn launch_deadline(&self) -> Option<Instant>;
+    /// Whether it has started on cores that other jobs use.
+    fn shares_cores(&self) -> bool;
     /// `None` unless the job takes checkpoints.
     fn history(&self) -> Option<CheckpointHistory>;
     /// Sets the history of earlier attempts, before the job is launched.
@@ -204,7 +214,7 @@ pub trait JobCall: Send + Sync {
     fn interruption(&self) -> Option<JobInterruption>;
 }
 
-/// Why a job with checkpoints continues in another attempt, without using a retry.
+/// Why a durable job continues in another attempt, without using a retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum JobInterruption {
     /// It continues when a user resumes it.

@@ -157,6 +157,16 @@ impl CallSpec {
         }
     }
 
+    /// When the call and its descendants are aborted.
+    pub fn deadline(&self) -> Instant {
+        self.role.job().and_then(|job| job.launch_deadline()).unwrap_or(self.tree.deadline)
+    }
+
+    /// Set for a job that uses the queue. The deadline of its tree then only bounds its wait.
+    pub fn queued_time_limit(&self) -> Option<Duration> {
+        self.role.job()?.queued_time_limit()
+    }
+
     /// Builds the spec of a call that another node sent, and reserves memory for its whole input.
     pub(super) fn from_wire(
         accounts: &CallAccounts,

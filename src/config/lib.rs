@@ -332,6 +332,10 @@ pub struct CallOptions {
     /// stopped. The node's supervisor must wait 12 s longer. Defaults to 10 s.
     #[serde(with = "TimeSetting", skip_serializing_if = "is_default_shutdown_grace")]
     pub shutdown_grace: Duration,
+    /// Whether the MPI jobs that this node launches wait for free cores and memory, as with `faasm mpirun
+    /// --queue`, unless they have `--oversubscribe`. Off by default.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub queue_jobs: bool,
 }
 
 const DEFAULT_SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
@@ -353,6 +357,7 @@ impl Default for CallOptions {
             record_bytes: None,
             spill_bytes: 64 << 30,
             shutdown_grace: DEFAULT_SHUTDOWN_GRACE,
+            queue_jobs: false,
         }
     }
 }

@@ -203,8 +203,7 @@ impl<'a> JobAttempt<'a> {
                 None => self.run.spec.map_by,
             };
             let hosts = self.hosts(command, spec, &load);
-            let request =
-                GangRequest { job: self.live.spec.call, spec, sizes: &sizes, map_by, groups: None };
+            let request = GangRequest { spec, sizes: &sizes, map_by, groups: None };
             let reservation = GangReservation::try_acquire(self.run, &request, hosts).await?;
             reservation.nodes.iter().for_each(|node| *load.entry(*node).or_default() += 1);
             reservations.insert(at, reservation);

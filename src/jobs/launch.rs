@@ -20,6 +20,7 @@ use faasm_types::id::Attempt;
 use faasm_util::clock;
 use faasm_util::plural::counted;
 use faasm_wire::calls::{CallTimes, PayloadKind};
+use faasm_wire::function::FunctionSettings;
 use faasm_wire::jobs::{JobMessage, RankRequestId};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
@@ -27,6 +28,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 
 use super::attempt::{JobAttempt, SpawnOutcome, StartedRank};
+use super::checkpoints::RankGroups;
 use super::gang::GangReservation;
 use super::outcome::{JobAction, OutcomeTally, summarize_waits};
 use super::run::{JobRun, QueuedSpawn};
@@ -73,7 +75,7 @@ impl Drop for JobLauncher {
             (Err(CallError::new(Errno::Failed, detail)), Bytes::new())
         });
         let Self { calls, run, live, .. } = self;
-        *run.queue_entry.lock() = None;
+        *run.pending.lock() = None;
         let log = run.output.close();
         let started_us = live.control.started_us();
         let times = CallTimes { accepted_us: 0, started_us, ended_us: clock::now_us() };
@@ -110,8 +112,12 @@ impl JobLauncher {
             };
             let reservation = tokio::select! {
                 biased;
-                error = self.wait_for_abort_in_queue() => return (Err(error), Bytes::new()),
-                reservation = GangReservation::acquire(run, &live.spec, None) => reservation,
+                error = self.wait_for_abort_in_queue() => Err(error),
+                reservation = self.reserve(Attempt(attempt), None) => reservation,
+            };
+            let reservation = match reservation {
+                Ok(reservation) => reservation,
+                Err(error) => return (Err(error), Bytes::new()),
             };
             let finished = self.run_ranks(attempt, reservation, live.spec.function()).await;
             let lost = finished.abort_reason.is_none() && run.with_tally(|it| it.has_lost_node());
@@ -131,6 +137,19 @@ impl JobLauncher {
         }
     }
 
+    /// Waits until all ranks can start. `groups` is set if the job restarts.
+    pub async fn reserve(
+        &self,
+        attempt: Attempt,
+        groups: Option<RankGroups<'_>>,
+    ) -> Result<GangReservation<'_>, CallError> {
+        let Self { run, live, .. } = self;
+        match run.queue_terms {
+            Some(terms) => Box::pin(run.wait_for_turn(&live.spec, terms, attempt, groups)).await,
+            None => Ok(GangReservation::acquire(run, &live.spec, groups).await),
+        }
+    }
+
     pub async fn wait_for_abort_in_queue(&self) -> CallError {
         queued_abort_error(&self.run, wait_for_abort(&self.live.control).await)
     }
@@ -140,16 +159,21 @@ impl JobLauncher {
         &self,
         attempt: u32,
         reservation: GangReservation<'_>,
-        function: LocalFunction,
+        mut function: LocalFunction,
     ) -> FinishedRanks {
         let Self { run, live, .. } = self;
-        *run.queue_entry.lock() = None;
+        if let Some(terms) = run.queue_terms.filter(|_| function.entry.settings.threads == 0) {
+            let settings = Arc::make_mut(&mut Arc::make_mut(&mut function.entry).settings);
+            settings.threads = terms.threads().min(FunctionSettings::MAX_THREADS);
+        }
+        *run.pending.lock() = None;
         let spawns = run.begin_attempt(attempt, &reservation.nodes);
         live.set_running();
         let (current, ranks) = JobAttempt::start(run, live, attempt, &reservation, &function);
         let mut errors = RankErrors::new();
         let abort_reason = self.watch_ranks(&current, &ranks, spawns, &mut errors).await;
         drop(reservation);
+        run.jobs.wait_list.changed.notify_one();
         if abort_reason.is_some() || !errors.is_empty() {
             // Some ranks may never have started, and their nodes would keep waiting for them.
             for node in run.with_tally(|tally| tally.ranks_by_node()).into_keys() {

@@ -5,7 +5,8 @@
 //! | File | Purpose |
 //! |---|---|
 //! | [`plan`] | The mapping of ranks to nodes; pure |
-//! | [`queue`] | The order of jobs that wait for capacity; pure |
+//! | [`pending`] | The jobs that have not started; pure |
+//! | [`queue`] | The jobs that wait for cores and memory |
 //! | `gang`, [`reservations`] | Reservation of permits, on the launcher and on each node |
 //! | `run`, `launch` | A job on its launcher: starting, retrying and aborting ranks |
 //! | `attempt` | The calls of an attempt's initial and spawned ranks |
@@ -24,6 +25,7 @@ mod gang;
 mod launch;
 mod outcome;
 mod output;
+mod pending;
 mod plan;
 mod ports;
 mod queue;
@@ -56,12 +58,14 @@ use faasm_wire::protocol::PROTOCOL_0_5;
 use parking_lot::Mutex;
 
 pub use checkpoints::CheckpointServices;
-use checkpoints::{LocalAttempts, RecentModules};
+use checkpoints::{LocalAttempts, RankGroups, RecentModules};
 use gang::GangReservation;
 use launch::{FinishedRanks, JobLauncher};
+use pending::{PendingJobs, PendingLimits};
 use plan::HostCapacity;
 pub use plan::{CheckpointOptions, HostSpec, InvalidJobSpec, JobSpec, RankMapping};
-use queue::JobQueue;
+pub use queue::QueueOptions;
+use queue::{ClaimLedger, NodeUsage, ONE_CORE, QueueTerms, WaitList};
 use ranks::LocalRank;
 use requests::{LauncherClient, PendingRequests};
 use reservations::Reservations;
@@ -79,7 +83,11 @@ pub struct Jobs {
     services: Option<CheckpointServices>,
     attempts: Mutex<LocalAttempts>,
     recent_modules: Mutex<RecentModules>,
-    queue: Arc<JobQueue>,
+    /// The jobs that start at once, and those that use the queue, until they start.
+    immediate: Arc<PendingJobs>,
+    queued: Arc<PendingJobs>,
+    wait_list: WaitList,
+    claims: Arc<ClaimLedger>,
     launched: Mutex<HashMap<CallId, Arc<JobRun>>>,
     reservations: Mutex<Reservations>,
     requests: Mutex<PendingRequests>,
@@ -94,14 +102,17 @@ impl Jobs {
         worlds: Option<Arc<dyn RankProvider>>,
         services: Option<CheckpointServices>,
     ) -> Arc<Self> {
-        let (attempts, queue, launched, reservations, requests, unflushed) = Default::default();
+        let (attempts, launched, reservations, requests, unflushed) = Default::default();
         let jobs = Arc::new(Self {
             calls,
             worlds,
             services,
             attempts,
             recent_modules: Mutex::default(),
-            queue,
+            immediate: Arc::default(),
+            queued: Arc::default(),
+            wait_list: WaitList::default(),
+            claims: Arc::default(),
             launched,
             reservations,
             requests,
@@ -128,16 +139,28 @@ impl Jobs {
                           follow its log";
             return Err(CallError::new(Errno::Inval, detail));
         }
-        let Some(entry) = self.queue.join(&spec.key.user, spec.call) else {
+        let is_queued =
+            job.queue.enabled.unwrap_or(spec.tree.depth == 0 && self.queues_by_default());
+        let (pending, limits, terms) = if is_queued {
+            self.check_finalized("a job cannot use the queue")?;
+            (&self.queued, PendingLimits::QUEUED, Some(QueueTerms::new(job.queue, spec)?))
+        } else {
+            (&self.immediate, PendingLimits::IMMEDIATE, None)
+        };
+        let Some(entry) = pending.join(&spec.key.user, spec.call, limits) else {
             let detail = format!(
                 "the job queue on this node is full ({} jobs per user, {} in total); wait for \
                  queued jobs to start",
-                queue::MAX_JOBS_PER_USER,
-                queue::MAX_JOBS_PER_NODE
+                limits.per_user, limits.per_node
             );
             return Err(CallError::new(Errno::Full, detail));
         };
-        Ok(CallRole::Job(JobRun::new(self.clone(), spec, job, entry)))
+        Ok(CallRole::Job(JobRun::new(self.clone(), spec, job, entry, terms)))
+    }
+
+    /// Whether a client's job waits for cores and memory if its request does not say.
+    pub fn queues_by_default(&self) -> bool {
+        self.calls.node.options.queue_jobs && self.is_finalized()
     }
 
     /// Rejects a feature of release 0.5 until the upgrade is finalized. `what` is a clause.
@@ -223,6 +246,12 @@ impl Jobs {
             (JobRequest::Reserve(ranks), _) => {
                 self.reservations.lock().reserve(&self.calls, (from, job, ranks.ticket), &ranks)
             }
+            (JobRequest::Claim(claim), _) => {
+                let key = (from, job, claim.permits.ticket);
+                let usage = NodeUsage::measure(&self.calls);
+                self.reservations.lock().claim(&self.calls, key, &claim, (&self.claims, &usage))
+            }
+            (JobRequest::ReportQueue, _) => return (CallReply::Done, self.encoded_queue_report()),
             (JobRequest::WriteStdin(offset, is_last), Some(run)) if run.accepts_stdin() => {
                 CallReply::AcceptedUpTo(run.stdin.lock().write(offset, body, is_last))
             }

@@ -4,6 +4,8 @@ use faasm_types::id::{CallId, NodeId};
 use faasm_wire::mpi::MAX_RANKS;
 use serde::{Deserialize, Serialize};
 
+use crate::QueueOptions;
+
 /// The same as the limit on a function's retries.
 const MAX_RETRIES: u32 = 100;
 /// Checkpoints would be of little use without retries, so such a job has at least these by default.
@@ -103,6 +105,9 @@ pub struct JobSpec {
     /// Overrides the function's setting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retries: Option<u32>,
+    /// Since protocol version 14.
+    #[serde(default, skip_serializing_if = "QueueOptions::is_default")]
+    pub queue: QueueOptions,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,8 +131,16 @@ pub struct CheckpointOptions {
 impl JobSpec {
     /// A job with default options.
     pub fn with_ranks(ranks: u32) -> Self {
-        let (map_by, hosts, checkpoints, retries) = Default::default();
-        Self { ranks, map_by, hosts, tag_output: false, stdin: false, checkpoints, retries }
+        Self {
+            ranks,
+            map_by: RankMapping::default(),
+            hosts: Vec::new(),
+            tag_output: false,
+            stdin: false,
+            checkpoints: None,
+            retries: None,
+            queue: QueueOptions::default(),
+        }
     }
 
     /// How often the job is retried, given its function's setting.

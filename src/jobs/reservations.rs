@@ -2,6 +2,7 @@
 //! Reservations expire, so that a lost launcher does not hold permits for long.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use faasm_calls::Calls;
@@ -10,7 +11,10 @@ use faasm_types::id::{CallId, FunctionKey, NodeId};
 use faasm_util::clock;
 use faasm_wire::calls::CallReply;
 use faasm_wire::jobs::ReserveRanks;
+use faasm_wire::jobs::queue::ClaimRanks;
 use faasm_wire::mpi::MAX_RANKS;
+
+use crate::{ClaimLedger, NodeUsage};
 
 pub const RESERVATION_TTL: Duration = Duration::from_secs(10);
 const MAX_RESERVATIONS: usize = 1024;
@@ -51,6 +55,31 @@ impl Reservations {
     /// Releases all reservations of a launcher.
     pub fn release_node(&mut self, node: NodeId) {
         self.by_key.retain(|(from, ..), _| *from != node);
+    }
+
+    /// Like [`Self::reserve`], but the permits also hold a claim on cores and memory.
+    pub fn claim(
+        &mut self,
+        calls: &Calls,
+        key: ReservationKey,
+        request: &ClaimRanks,
+        (ledger, usage): (&Arc<ClaimLedger>, &NodeUsage),
+    ) -> CallReply {
+        let reply = self.reserve(calls, key, &request.permits);
+        if reply != CallReply::Done || request.permits.ranks == 0 {
+            return reply;
+        }
+        let (_, permits) = self.by_key.get_mut(&key).expect("the permits were just reserved");
+        match ledger.claim(key.1, request, usage) {
+            Ok(claims) => {
+                permits.iter_mut().zip(claims).for_each(|(permit, claim)| permit.hold(claim));
+                reply
+            }
+            Err(capacity) => {
+                self.release(key);
+                CallReply::InsufficientCapacity(capacity)
+            }
+        }
     }
 
     /// Reserves permits for all the requested ranks, or for none.

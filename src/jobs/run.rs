@@ -1,9 +1,9 @@
 //! The state of a job on its launcher, shared with message handlers and followers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_calls::live::LiveCall;
@@ -25,10 +25,10 @@ use super::checkpoints::JobCheckpoints;
 use super::launch::JobLauncher;
 use super::outcome::OutcomeTally;
 use super::output::{JobOutput, SavedJobOutput};
+use super::pending::PendingJob;
 use super::ports::{PortReplies, PortTable};
-use super::queue::JobQueueEntry;
 use super::stdin::{JobStdin, SavedJobStdin};
-use super::{JobSpec, Jobs};
+use super::{JobSpec, Jobs, QueueTerms};
 
 /// A follower that reads nothing for this long is considered gone. It covers a reconnection.
 const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -45,8 +45,15 @@ pub struct JobRun {
     pub stdin: Mutex<JobStdin>,
     /// The bytes that precede the stream, if there is one.
     pub(super) initial_stdin_len: Option<u64>,
-    /// Set while the job is queued.
-    pub(super) queue_entry: Mutex<Option<JobQueueEntry>>,
+    /// Set until the job starts.
+    pub(super) pending: Mutex<Option<PendingJob>>,
+    /// Set if the job waits for cores and memory.
+    pub(super) queue_terms: Option<QueueTerms>,
+    pub(super) launch_deadline: OnceLock<Instant>,
+    submitted_us: AtomicU64,
+    /// Whether it has left this launcher's queue for that of another.
+    has_left_queue: AtomicBool,
+    shares_cores: AtomicBool,
     /// Whether some rank handles errors itself, so that the job survives the failure of another.
     is_tolerant: AtomicBool,
     /// Whether the job's file tree may be non-empty.
@@ -84,7 +91,8 @@ impl JobRun {
         jobs: Arc<Jobs>,
         spec: &CallSpec,
         job: JobSpec,
-        entry: JobQueueEntry,
+        entry: PendingJob,
+        queue_terms: Option<QueueTerms>,
     ) -> Arc<Self> {
         let budget = jobs.calls.accounts.budget.clone();
         let bytes_per_rank = spec.entry.limits.rank_log();
@@ -98,13 +106,39 @@ impl JobRun {
             checkpoints: job.checkpoints.map(JobCheckpoints::new),
             spec: job,
             output,
-            queue_entry: Mutex::new(Some(entry)),
+            pending: Mutex::new(Some(entry)),
+            queue_terms,
+            launch_deadline: OnceLock::new(),
+            submitted_us: AtomicU64::new(clock::now_us()),
+            has_left_queue: AtomicBool::new(false),
+            shares_cores: AtomicBool::new(false),
             is_tolerant: AtomicBool::new(false),
             has_files: AtomicBool::new(false),
             retains_files: AtomicBool::new(false),
             declined_sigterm: Mutex::default(),
             progress: Mutex::default(),
         })
+    }
+
+    pub(super) fn submitted_us(&self) -> u64 {
+        self.submitted_us.load(Ordering::Relaxed)
+    }
+
+    /// How long ranks that start now may run. `spec` is that of the job or of a rank.
+    pub(super) fn remaining_time(&self, spec: &CallSpec) -> Duration {
+        match (self.launch_deadline.get(), self.queue_terms) {
+            (Some(deadline), _) => clock::remaining(*deadline),
+            (None, Some(terms)) => terms.time_limit,
+            (None, None) => clock::remaining(spec.tree.deadline),
+        }
+    }
+
+    pub(super) fn leave_queue(&self) {
+        self.has_left_queue.store(true, Ordering::Release);
+    }
+
+    pub(super) fn set_shares_cores(&self, shares_cores: bool) {
+        self.shares_cores.store(shares_cores, Ordering::Release);
     }
 
     /// The job whose id names this one's images and files, if it is another.
@@ -126,7 +160,12 @@ impl JobRun {
             output,
             stdin: _,
             initial_stdin_len: _,
-            queue_entry: _,
+            pending: _,
+            queue_terms: _,
+            launch_deadline: _,
+            submitted_us: _,
+            has_left_queue: _,
+            shares_cores: _,
             is_tolerant: _,
             has_files: _,
             retains_files: _,
@@ -348,6 +387,27 @@ impl JobCall for JobRun {
         }
     }
 
+    fn check_feasible(&self, spec: &CallSpec) -> Result<(), CallError> {
+        let largest = || self.jobs.calls.node.scheduler.largest_memory(&spec.needs);
+        self.queue_terms.map_or(Ok(()), |terms| terms.check_fits(largest()))
+    }
+
+    fn set_submitted_us(&self, submitted_us: u64) {
+        self.submitted_us.store(submitted_us, Ordering::Relaxed);
+    }
+
+    fn queued_time_limit(&self) -> Option<Duration> {
+        Some(self.queue_terms?.time_limit)
+    }
+
+    fn launch_deadline(&self) -> Option<Instant> {
+        self.launch_deadline.get().copied()
+    }
+
+    fn shares_cores(&self) -> bool {
+        self.shares_cores.load(Ordering::Acquire)
+    }
+
     fn history(&self) -> Option<CheckpointHistory> {
         Some(self.checkpoints.as_ref()?.history.lock().clone())
     }
@@ -358,6 +418,9 @@ impl JobCall for JobRun {
     }
 
     fn interruption(&self) -> Option<JobInterruption> {
+        if self.has_left_queue.load(Ordering::Acquire) {
+            return Some(JobInterruption::Moved);
+        }
         self.checkpoints.as_ref()?.interruption.get().copied()
     }
 

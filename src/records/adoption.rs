@@ -115,13 +115,14 @@ async fn adopt(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
         return schedules::fire(&invoker.records, row, stored_spec, &input).await;
     }
     let has_checkpoints = stored_spec.checkpoints().is_some();
-    if has_checkpoints && invoker.records.offer_job(row.call) {
+    let is_queued = stored_spec.is_queued_job();
+    if (has_checkpoints || is_queued) && invoker.records.offer_job(row.call) {
         return Ok(());
     }
     let schedule = stored_spec.scheduled_by.clone().map(Box::new);
     // Sending a message again is not a retry, because its actor detects the duplicate.
     let was_lost = row.phase == RowPhase::Running && stored_spec.actor.is_none();
-    let prior_attempts = row.prior_attempts + u32::from(was_lost);
+    let prior_attempts = row.prior_attempts + u32::from(was_lost && !is_queued);
     if prior_attempts > 0 || has_checkpoints {
         fence_on_all_nodes(invoker, row).await?;
     }

@@ -110,11 +110,15 @@ impl StoredSpec {
     /// Captures a call that is about to start, with the job, timeout and options from its request.
     pub fn from_spec(
         spec: &CallSpec,
-        ranks: Option<JobSpec>,
+        mut ranks: Option<JobSpec>,
         timeout: Option<Duration>,
         scheduling: SchedulingOptions,
     ) -> Self {
-        let remaining = clock::remaining(spec.tree.deadline);
+        let remaining = spec.queued_time_limit().unwrap_or(clock::remaining(spec.tree.deadline));
+        // The next launcher may have another default.
+        if let Some(job) = ranks.as_mut().filter(|_| spec.queued_time_limit().is_some()) {
+            job.queue.enabled = Some(true);
+        }
         Self {
             args: spec.args.clone(),
             timeout_ms: u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX),
@@ -142,6 +146,11 @@ impl StoredSpec {
     /// Whether the call can run again. A job's streamed stdin is not stored.
     pub fn is_retryable(&self) -> bool {
         self.ranks.as_ref().map_or(!self.job, |job| !job.stdin)
+    }
+
+    /// Whether it is a job that uses the queue. Its row counts an attempt as soon as that starts its ranks.
+    pub(super) fn is_queued_job(&self) -> bool {
+        self.ranks.as_ref().is_some_and(|job| job.queue.enabled == Some(true))
     }
 
     /// Set if the call is a job with checkpoints, rather than a schedule of such jobs.

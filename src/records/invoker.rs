@@ -293,7 +293,8 @@ impl Invoker {
             row.requested_us = next.requested_us;
             row.prior_attempts = next.prior_attempts;
         }
-        if spec.entry.options.retries > 0 {
+        spec.role.job().inspect(|job| job.set_submitted_us(row.requested_us));
+        if spec.entry.options.retries > 0 || spec.queued_time_limit().is_some() {
             let log = RowAttemptLog { records: Arc::downgrade(&records), row: row.clone() };
             spec.attempt_log = Some(Arc::new(log));
         }

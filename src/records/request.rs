@@ -190,6 +190,9 @@ impl InvokeRequest {
         if let Some(job) = self.job {
             check_pin(node, &job.hosts.iter().map(|host| host.node).collect::<Vec<_>>())?;
             spec.role = records.jobs.enqueue(&spec, job)?;
+            if spec.queued_time_limit().is_some() {
+                spec.tree.deadline = clock::now() + MAX_JOB_DEADLINE;
+            }
         }
         spec.apply_options(node, self.scheduling)?;
         Ok(spec)

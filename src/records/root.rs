@@ -114,6 +114,7 @@ impl RootCall {
             details: RecordDetails {
                 request,
                 checkpoints: self.spec.role.job().and_then(|job| job.history()).map(Box::new),
+                shares_cores: self.spec.role.job().is_some_and(|job| job.shares_cores()),
                 ..RecordDetails::of_version(self.spec.entry.meta.number)
             },
             ..StoredRecord::from_row(&self.row).record

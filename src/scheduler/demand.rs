@@ -60,6 +60,12 @@ pub struct UnmetDemand {
     pub memory: u64,
 }
 
+impl UnmetDemand {
+    pub fn none(reason: WaitReason) -> Self {
+        Self { reason, calls: 0, cpus: 0, memory: 0 }
+    }
+}
+
 /// What the started and queued calls of a node need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeDemand {

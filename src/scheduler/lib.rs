@@ -93,6 +93,8 @@ struct SchedulerInner {
     instance_permits: PermitPool,
     /// The length of the queue, which can be read without the lock.
     queued: AtomicUsize,
+    /// What the MPI jobs in this launcher's queue need.
+    job_demand: Mutex<Vec<UnmetDemand>>,
     stopping: AtomicBool,
     draining: AtomicBool,
     timer: QueueTimer,
@@ -118,6 +120,7 @@ impl Scheduler {
             state: Mutex::new(PlacementState::new(parts.me, workers, run_permits, conditions)),
             instance_permits: PermitPool::new(parts.capacity),
             queued: AtomicUsize::new(0),
+            job_demand: Mutex::default(),
             stopping: AtomicBool::new(false),
             draining: AtomicBool::new(false),
             timer: QueueTimer::default(),
@@ -247,7 +250,24 @@ impl Scheduler {
 
     /// What this node's calls need. The cost grows with the number of queued batches.
     pub fn demand(&self) -> NodeDemand {
-        self.lock().demand()
+        let mut demand = self.lock().demand();
+        for jobs in &*self.inner.job_demand.lock() {
+            let sum = &mut demand.waiting[jobs.reason as usize];
+            sum.calls += jobs.calls;
+            sum.cpus = sum.cpus.saturating_add(jobs.cpus);
+            sum.memory = sum.memory.saturating_add(jobs.memory);
+        }
+        demand
+    }
+
+    /// Replaces what the jobs in this launcher's queue add to [`Self::demand`].
+    pub fn set_job_demand(&self, demand: impl Into<Vec<UnmetDemand>>) {
+        *self.inner.job_demand.lock() = demand.into();
+    }
+
+    /// The memory for calls of the largest allowed node, unless the size of one is unknown.
+    pub fn largest_memory(&self, constraints: &PlacementConstraints) -> Option<u64> {
+        self.lock().largest_memory(constraints)
     }
 
     /// The permits and counters that are still held, for leak checks.

@@ -26,7 +26,7 @@ pub struct PlacementConstraints {
 }
 
 impl PlacementConstraints {
-    pub(crate) fn allows(&self, node: NodeId) -> bool {
+    pub fn allows(&self, node: NodeId) -> bool {
         self.pin.is_empty() || self.pin.contains(&node)
     }
 }

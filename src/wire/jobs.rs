@@ -4,12 +4,14 @@
 pub mod bundle;
 pub mod checkpoints;
 pub mod lazy_upload;
+pub mod queue;
 pub mod stop;
 
 use faasm_types::id::NodeId;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::jobs::checkpoints::{CheckpointRequest, Departure};
+use crate::jobs::queue::ClaimRanks;
 use crate::mpi::processes::{JobExpansion, ProcessRequest, ProcessResult};
 
 /// Up to this many ranks, traffic is recorded per pair of ranks; above it, per pair of nodes.
@@ -89,6 +91,11 @@ pub enum JobRequest {
     /// To the launcher, since protocol version 14. The reply is `Unknown` if no rank is running, or, for
     /// a repeated SIGTERM, if none is handling it. Otherwise it is `Done`.
     Signal(JobSignal),
+    /// Replaces [`Self::Reserve`] since protocol version 14.
+    Claim(Box<ClaimRanks>),
+    /// Concerns no particular job. The body of the reply is a [`queue::QueueReport`]. Since protocol
+    /// version 14.
+    ReportQueue,
 }
 
 /// Reserves instance permits for ranks of a job, either for all of them or for none.

@@ -139,6 +139,15 @@ impl ClusterClient {
         }
     }
 
+    /// Whether jobs wait for cores and memory by default. If the node does not say, the submission of the
+    /// job reports why.
+    pub fn queues_jobs(&self) -> bool {
+        let probe = request("GET", "/healthz").timeout(CONNECT_TIMEOUT);
+        let reply = self.failover_order().find_map(|base| self.send(base, &probe).ok());
+        let view = reply.and_then(|reply| serde_json::from_slice::<ReadyView>(reply.body()).ok());
+        view.is_some_and(|view| view.queues_jobs)
+    }
+
     fn probe(&self, base: &str) -> NodeHealth {
         let reply = self.send(base, &request("GET", "/healthz").timeout(CONNECT_TIMEOUT));
         let Ok(reply) = reply else { return NodeHealth::Unreachable };

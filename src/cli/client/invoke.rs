@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use faasm_api::calls::{CALL_HEADER, NODE_HEADER, RESULT_HEADER, SubmittedView};
-use faasm_jobs::{HostSpec, RankMapping};
+use faasm_calls::MAX_JOB_DEADLINE;
+use faasm_jobs::{HostSpec, QueueOptions, RankMapping};
 use faasm_types::id::{FunctionKey, NodeId};
 use faasm_wire::actors::ActorMode;
 use faasm_wire::calls::cpus::Cpus;
@@ -47,9 +48,17 @@ pub struct MpiOptions<'a> {
     /// Whether more input follows with [`ClusterClient::send_stdin`].
     pub has_more_stdin: bool,
     pub retries: Option<u32>,
+    pub queue: QueueOptions,
     pub timeout: Duration,
     pub trace: Option<u128>,
     pub args: &'a [String],
+}
+
+/// When a job takes checkpoints, besides on request.
+#[derive(Clone, Copy)]
+pub struct JobCheckpointing {
+    pub every: Option<Duration>,
+    pub is_anywhere: bool,
 }
 
 /// The outcome of a call that returned a result.
@@ -119,19 +128,24 @@ impl ClusterClient {
         options: &MpiOptions<'_>,
         input: &[u8],
     ) -> CliResult<CallStream> {
-        self.stream(options.request(function).body(input), options.timeout)
+        let wait =
+            if options.queue.enabled == Some(true) { MAX_JOB_DEADLINE } else { Duration::ZERO };
+        self.stream(options.request(function).body(input), wait + options.timeout)
     }
 
-    /// Submits a durable job that takes checkpoints on request, and at the interval `every`.
+    /// Submits a durable job.
     pub fn submit_job(
         &self,
         function: &FunctionKey,
         options: &MpiOptions<'_>,
-        (every, is_anywhere): (Option<Duration>, bool),
+        checkpoints: Option<JobCheckpointing>,
         input: &[u8],
     ) -> CliResult<SubmittedView> {
-        let req = with_idempotency_key(options.request(function)).query("async&checkpoint");
-        let req = req.duration("checkpoint_every", every).flag("checkpoint_anywhere", is_anywhere);
+        let mut req = with_idempotency_key(options.request(function)).query("async");
+        if let Some(JobCheckpointing { every, is_anywhere }) = checkpoints {
+            req = req.query("checkpoint").duration("checkpoint_every", every);
+            req = req.flag("checkpoint_anywhere", is_anywhere);
+        }
         self.json(req.repetition(Repetition::KeyedCall).body(input))
     }
 
@@ -180,6 +194,10 @@ impl MpiOptions<'_> {
             .flag("tag_output", self.tag_output)
             .flag("stdin", self.has_more_stdin)
             .param("retries", self.retries)
+            .param("queue", self.queue.enabled)
+            .param("cores_per_rank", self.queue.cores_per_rank)
+            .param("memory_per_rank", self.queue.memory_per_rank)
+            .param("ranks_per_node", self.queue.ranks_per_node)
             .duration("timeout", Some(self.timeout))
             .param("arg", self.args)
             .header("traceparent", self.trace.map(traceparent))

@@ -48,7 +48,7 @@ pub use self::file_name::FileName;
 #[cfg(test)]
 pub use self::functions::upload_query;
 pub use self::inspection::InspectionTarget;
-pub use self::invoke::{CallReply, CallStream, InvokeOptions, MpiOptions};
+pub use self::invoke::{CallReply, CallStream, InvokeOptions, JobCheckpointing, MpiOptions};
 pub use self::jobs::JobLogPosition;
 pub use self::request::{RESPONSE_TIMEOUT, TIMEOUT_MARGIN};
 pub use self::schedules::NewSchedule;

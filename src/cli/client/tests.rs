@@ -308,6 +308,7 @@ fn the_options_of_a_job_become_the_query() {
     let hosts = [(1, None), (2, Some(4))].map(|(id, slots)| HostSpec { node: NodeId(id), slots });
     let args = ["-x".to_owned(), "a b".to_owned()];
     let options = MpiOptions {
+        queue: faasm_jobs::QueueOptions::default(),
         ranks: 8,
         map_by: Some(RankMapping::Node),
         hosts: &hosts,

@@ -90,7 +90,8 @@ pub async fn invoke(
 const CALL_PARAMETERS: &str = "async, at, in, timeout, arg, env, policy, node, mpi, map_by, hosts, \
      tag_output, stdin, cpus, reserve_memory, memory_estimate, near, near_object, batch, actor, \
      must_exist, generation, \
-     checkpoint, checkpoint_every, checkpoint_anywhere, retries";
+     checkpoint, checkpoint_every, checkpoint_anywhere, retries, queue, \
+     cores_per_rank, memory_per_rank, ranks_per_node";
 
 /// `POST /v1/functions/{user}/{name}/call`: like [`invoke`], but 200 is always the output, and
 /// every error status has an error body.

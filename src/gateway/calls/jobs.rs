@@ -7,7 +7,8 @@ use axum::response::{IntoResponse, Response};
 use faasm_api::calls::CALL_HEADER;
 use faasm_api::checkpoints::{LOG_ATTEMPT_HEADER, LOG_OFFSET_HEADER};
 use faasm_config::units::parse_duration;
-use faasm_jobs::{CheckpointOptions, HostSpec, InvalidJobSpec, JobSpec, RankMapping};
+use faasm_deploy::parse_call_memory;
+use faasm_jobs::{CheckpointOptions, HostSpec, InvalidJobSpec, JobSpec, QueueOptions, RankMapping};
 use faasm_records::InvokeRequest;
 use faasm_records::follow::{LogFollower, LogPosition, StreamedCall};
 use faasm_wire::jobs::JobSignal;
@@ -32,6 +33,7 @@ pub struct JobParameters {
     checkpoint_anywhere: bool,
     checkpoint_every_ms: Option<u64>,
     retries: Option<u32>,
+    queue: QueueOptions,
 }
 
 impl JobParameters {
@@ -68,6 +70,17 @@ impl JobParameters {
             "retries" => {
                 self.retries = Some(value.parse().map_err(|_| invalid("expected a number".into()))?)
             }
+            "queue" => self.queue.enabled = Some(query::parse_bool(name, value)?),
+            "memory_per_rank" => self.queue.memory_per_rank = Some(parse_call_memory(name, value)?),
+            "cores_per_rank" => {
+                let cores = value.parse().map_err(|error| query::invalid_parameter(name, error));
+                self.queue.cores_per_rank = Some(cores?);
+            }
+            "ranks_per_node" => {
+                let ranks = value.parse().ok().filter(|ranks| *ranks > 0);
+                let ranks = ranks.ok_or_else(|| invalid("expected a positive number".into()))?;
+                self.queue.ranks_per_node = Some(ranks);
+            }
             _ => return Ok(false),
         }
         Ok(true)
@@ -85,6 +98,11 @@ impl JobParameters {
                     "checkpoint, checkpoint_every, checkpoint_anywhere and retries require mpi=N";
                 return Err(ApiError::invalid(reason));
             }
+            if !self.queue.is_default() {
+                let reason =
+                    "queue, cores_per_rank, memory_per_rank and ranks_per_node require mpi=N";
+                return Err(ApiError::invalid(reason));
+            }
             let has_placement = self.map_by.is_some() || !self.hosts.is_empty();
             return match has_placement || self.tag_output || self.stdin {
                 true => Err(ApiError::invalid("map_by, hosts, tag_output and stdin require mpi=N")),
@@ -95,9 +113,15 @@ impl JobParameters {
             let reason = "use map_by and hosts instead of policy and node";
             return Err(query::invalid_parameter("mpi", reason));
         }
-        let Self { hosts, tag_output, stdin, retries, .. } = self;
+        let Self { hosts, tag_output, stdin, retries, mut queue, .. } = self;
+        if !(QueueOptions { enabled: None, ..queue }).is_default()
+            && !*queue.enabled.get_or_insert(true)
+        {
+            let reason = "cannot be false with cores_per_rank, memory_per_rank or ranks_per_node";
+            return Err(query::invalid_parameter("queue", reason));
+        }
         let map_by = self.map_by.unwrap_or_default();
-        let job = JobSpec { ranks, map_by, hosts, tag_output, stdin, checkpoints, retries };
+        let job = JobSpec { ranks, map_by, hosts, tag_output, stdin, checkpoints, retries, queue };
         job.validate().map_err(|reason| match reason {
             InvalidJobSpec::Retries(_) => query::invalid_parameter("retries", reason),
             _ => query::invalid_parameter("mpi", reason),
@@ -243,6 +267,10 @@ mod tests {
             "stdin",
             "checkpoint",
             "retries=1",
+            "queue",
+            "mpi=2&queue=false&memory_per_rank=1MiB",
+            "mpi=2&ranks_per_node=0",
+            "mpi=2&cores_per_rank=0",
             "mpi=2&checkpoint_every=0s",
             "mpi=2&timeout=366d",
             "timeout=25h",

@@ -33,7 +33,8 @@ const MAX_DELAY_MS: u64 = 366 * 24 * 3_600_000;
 const ALLOWED_PARAMETERS: &str = "async, at, in, timeout, arg, env, policy, node, mpi, map_by, hosts, \
                        tag_output, stdin, stream, logs, announce, fail, cpus, reserve_memory, \
                        memory_estimate, near, near_object, batch, actor, must_exist, generation, \
-     checkpoint, checkpoint_every, checkpoint_anywhere, retries";
+     checkpoint, checkpoint_every, checkpoint_anywhere, retries, queue, \
+     cores_per_rank, memory_per_rank, ranks_per_node";
 
 /// A parsed invocation, without its input.
 #[derive(Debug)]

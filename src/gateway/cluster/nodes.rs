@@ -78,6 +78,7 @@ fn ready_view(gateway: &GatewayState) -> ReadyView {
         restoring: gateway.restore.is_incomplete(),
         reasons,
         draining: crate::calls::invoke::check_not_draining(gateway).is_err(),
+        queues_jobs: handles.jobs.queues_by_default(),
         leader: handles.consensus.status().leader.map(|node| node.to_string()),
         web: gateway.web.map(|listener| listener.url()),
         unhealthy_replicas: UnhealthyReplicasView::all(&replicas),

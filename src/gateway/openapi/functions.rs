@@ -145,6 +145,14 @@ fn invocation(operation: &mut OperationBuilder<'_>) {
             "With `mpi`: ranks also stop in loops and collectives.",
         )
         .query("retries", Number, "With `mpi`: how often to restart after the loss of a node.")
+        .query("queue", Switch, "With `mpi`: wait for free cores and memory.")
+        .query("cores_per_rank", Text, "With `mpi`: the cores that each rank waits for.")
+        .query("memory_per_rank", Text, "With `mpi`: the memory that each rank waits for.")
+        .query(
+            "ranks_per_node",
+            Number,
+            "With `mpi`: wait for nodes that each take this many ranks.",
+        )
         .header("Idempotency-Key", "A retry with the same key returns the original result.")
         .header("traceparent", "W3C trace context: the call's spans join this trace.")
         .response(202, "The call was accepted.")

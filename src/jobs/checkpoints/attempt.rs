@@ -28,6 +28,8 @@ use crate::{FinishedRanks, GangReservation, JobFiles, JobLauncher};
 
 /// How often the launcher checks whether a checkpoint is due.
 const SCHEDULE_INTERVAL: Duration = Duration::from_millis(20);
+/// The same for a job that has not started, of which there may be thousands.
+const WAITING_INTERVAL: Duration = Duration::from_millis(250);
 /// The pause before the next attempt, if this one could not read or write the job's state.
 const UNAVAILABLE_DELAY: Duration = Duration::from_secs(1);
 /// How long a job that was cancelled or timed out tries to retain its files. It outlasts a failover.
@@ -154,11 +156,11 @@ impl JobLauncher {
         if state.history.lock().attempt.is_none() {
             run.set_status(COMPILING_STATUS);
         }
-        run.queue_entry.lock().iter().for_each(|entry| entry.set_ready(false));
+        run.pending.lock().iter().for_each(|entry| entry.set_ready(false));
         let (mut storage, saved) =
             AttemptStorage::claim(run.jobs.services()?, state, &live.spec, attempt).await?;
         run.compile(&live.spec, storage.header.module).await?;
-        run.queue_entry.lock().iter().for_each(|entry| entry.set_ready(true));
+        run.pending.lock().iter().for_each(|entry| entry.set_ready(true));
         run.output.expect_follower();
         let mut saved_files = None;
         if let Some(saved) = saved {
@@ -171,7 +173,7 @@ impl JobLauncher {
         let (files, tree) =
             JobFiles::with_checkpoints(&live.spec, run, attempt, saved_files).await?;
         let groups = Some(storage.groups()).filter(|groups| !groups.homes.is_empty());
-        let reservation = GangReservation::acquire(run, &live.spec, groups).await;
+        let reservation = self.reserve(live.attempt, groups).await?;
         storage
             .update(|header| record_start(header, self.calls.node.me, &reservation.nodes))
             .await?;
@@ -187,7 +189,7 @@ impl JobLauncher {
     ) -> Infallible {
         let (Self { run, live, .. }, state) = (self, storage.state);
         let nodes = &Vec::from_iter(BTreeSet::from_iter(placement.iter().copied()));
-        let timeout = clock::remaining(live.spec.tree.deadline).min(live.spec.run_limit());
+        let timeout = clock::remaining(live.spec.deadline()).min(live.spec.run_limit());
         state.schedule.lock().on_started(clock::now(), timeout);
         storage.prune(0).await;
         // The client may leave before the first checkpoint, which repeats this and reports errors.
@@ -242,7 +244,8 @@ impl JobLauncher {
                 }
                 (Some(cause), _) => return cause,
             }
-            tokio::time::sleep(SCHEDULE_INTERVAL).await;
+            let interval = if running.is_some() { SCHEDULE_INTERVAL } else { WAITING_INTERVAL };
+            tokio::time::sleep(interval).await;
         }
     }
 

@@ -138,7 +138,7 @@ impl Jobs {
     }
 
     /// Why ranks and launchers should move off this node, if they should.
-    pub(super) fn departure(&self) -> Option<Departure> {
+    pub(crate) fn departure(&self) -> Option<Departure> {
         let scheduler = &self.calls.node.scheduler;
         let drain = scheduler.is_draining().then_some(Departure::Drain);
         scheduler.is_stopping().then_some(Departure::Shutdown).or(drain)

@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use faasm_types::id::NodeId;
+use faasm_wire::jobs::queue::RankGroup;
 
 use crate::HostCapacity;
 
@@ -57,6 +58,12 @@ impl RankGroups<'_> {
             targets.insert(home, host.node);
         }
         Some(self.homes.iter().map(|home| targets[home]).collect())
+    }
+
+    /// Describes the groups for the queue.
+    pub fn describe(self) -> Vec<RankGroup> {
+        let group = |(home, GroupSize { memory, ranks })| RankGroup { home, ranks, memory };
+        self.sizes(self.homes).into_iter().map(group).collect()
     }
 
     /// Adds to `hosts` what the ranks will free when they stop running on `placement`.

@@ -12,7 +12,7 @@ use super::batch::CallBatch;
 use super::choice::{MAX_CANDIDATES, NodeSearch};
 use crate::claim::{CORE, ResourceClaim, is_large_enough, total_cpus};
 use crate::demand::{NodeDemand, UnmetDemand, WaitReason, WaitStatus};
-use crate::requirements::CallRequirements;
+use crate::requirements::{CallRequirements, PlacementConstraints};
 
 impl<T> PlacementState<T> {
     /// Fails if every allowed node is known to be too small for the call's reservations. A member
@@ -44,6 +44,13 @@ impl<T> PlacementState<T> {
              calls; lower `{option}`, or add a larger node"
         );
         Err(CallError::new(code, detail).with_cause(ErrorCause::ReservationTooLarge))
+    }
+
+    pub fn largest_memory(&self, constraints: &PlacementConstraints) -> Option<u64> {
+        let others = self.views.nodes().filter(|node| constraints.allows(*node));
+        let others = others.map(|node| Some(self.views.last_report(node)?.memory_limit));
+        let own = constraints.allows(self.me).then_some(self.conditions.memory.limit);
+        others.collect::<Option<Vec<_>>>()?.into_iter().chain(own).max()
     }
 
     /// Why a call is queued; `None` if it is not.
@@ -98,8 +105,7 @@ impl<T> PlacementState<T> {
     /// Sums the queued calls. Each counts like the first of its batch, behind which it waits.
     /// Calls that are suspended for memory add only their number.
     pub fn demand(&self) -> NodeDemand {
-        let mut waiting =
-            WaitReason::ALL.map(|reason| UnmetDemand { reason, calls: 0, cpus: 0, memory: 0 });
+        let mut waiting = WaitReason::ALL.map(UnmetDemand::none);
         for batch in self.backlog.values().map(|key| &*self.batches[key]) {
             let (position, ..) = batch.head().expect("a batch in the backlog has a queued call");
             let (reason, claim, _) = self.diagnose(batch, position);

@@ -36,6 +36,9 @@ pub struct RecordDetails {
     /// Set for a job with checkpoints.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub checkpoints: Option<Box<CheckpointHistory>>,
+    /// Whether a job has started on cores that other jobs were using.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub shares_cores: bool,
 }
 
 impl RecordDetails {

@@ -89,6 +89,7 @@ mod tests {
             note: "rank 1 failed".into(),
             nodes,
             traffic: vec![row("0", "1")],
+            shares_cores: false,
         };
         let mut table = TextTable::without_headings();
         let text = add_job_rows(&mut table, &job);

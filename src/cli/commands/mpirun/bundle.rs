@@ -26,6 +26,8 @@ pub struct InputSelection<'a> {
     pub include_workdir: bool,
     /// Whether the job returns the ranks' changes to their files.
     pub returns_files: bool,
+    /// Whether the job outlives this process, which then cannot upload files lazily.
+    pub is_detached: bool,
 }
 
 /// Packs the environment, the selected files and stdin into a bundle. If there is no environment,
@@ -36,7 +38,7 @@ pub fn pack_input(
     stdin: Vec<u8>,
 ) -> CliResult<PackedJobInput> {
     let environment = encode_environment(environment)?;
-    let InputSelection { named, include_workdir, returns_files } = *paths;
+    let InputSelection { named, include_workdir, returns_files, is_detached } = *paths;
     if named.is_empty() && environment.is_empty() && !returns_files && !include_workdir {
         return Ok(PackedJobInput { bytes: stdin, lazy_files: LazyUploadSet::default() });
     }
@@ -53,7 +55,7 @@ pub fn pack_input(
         true => named.iter().map(|path| workdir.resolve_shared_links(path)).collect(),
         false => named.to_vec(),
     };
-    let mut files = InputFileCollector::new(archive, workdir);
+    let mut files = InputFileCollector::new(archive, workdir, is_detached);
     named.iter().try_for_each(|path| files.add_named(path))?;
     if include_workdir {
         files.add_workdir()?;
@@ -111,7 +113,12 @@ mod tests {
         std::fs::write(from.join("sub/a"), "1").unwrap();
         let paths = [from.join("sub")];
         let mut directory = JobWorkdir::current(&[], &paths).unwrap();
-        let given = InputSelection { named: &paths, include_workdir: false, returns_files: false };
+        let given = InputSelection {
+            named: &paths,
+            include_workdir: false,
+            returns_files: false,
+            is_detached: false,
+        };
         let input = pack_input(&[], (&given, &mut directory), b"typed".to_vec()).unwrap().bytes;
         let to = dir.path().join("back");
         let no_fetch = |name: &str, _: &std::path::Path| panic!("{name} should be in the bundle");
@@ -128,7 +135,12 @@ mod tests {
         let given = |entries: &[&str]| {
             let entries: Vec<_> = entries.iter().map(|text| (*text).to_owned()).collect();
             let mut directory = JobWorkdir::current(&[], &[]).unwrap();
-            let given = InputSelection { named: &[], include_workdir: false, returns_files: false };
+            let given = InputSelection {
+                named: &[],
+                include_workdir: false,
+                returns_files: false,
+                is_detached: false,
+            };
             pack_input(&entries, (&given, &mut directory), b"typed".to_vec())
                 .map(|input| input.bytes)
         };

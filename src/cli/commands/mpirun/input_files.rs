@@ -16,18 +16,21 @@ use crate::out;
 
 /// Once the bundle exceeds this size, all further files are uploaded lazily.
 const MAX_BUNDLE_BYTES: usize = 8 << 20;
+/// The limit of a bundle that has all files. The launcher holds it in memory until the job completes.
+const MAX_DETACHED_BYTES: u64 = 128 << 20;
 
 pub struct InputFileCollector<'a> {
     archive: Vec<u8>,
     workdir: &'a mut JobWorkdir,
     lazy_files: Vec<LazyBundleFile>,
     sources: Vec<LazyUploadFile>,
+    packs_all: bool,
 }
 
 impl<'a> InputFileCollector<'a> {
     /// Files are appended to `archive`.
-    pub fn new(archive: Vec<u8>, workdir: &'a mut JobWorkdir) -> Self {
-        Self { archive, workdir, lazy_files: Vec::new(), sources: Vec::new() }
+    pub fn new(archive: Vec<u8>, workdir: &'a mut JobWorkdir, packs_all: bool) -> Self {
+        Self { archive, workdir, lazy_files: Vec::new(), sources: Vec::new(), packs_all }
     }
 
     /// Returns the bundle and the files to upload lazily.
@@ -124,7 +127,17 @@ impl<'a> InputFileCollector<'a> {
         let mode = metadata.permissions().mode() & 0o777;
         if metadata.is_dir() {
             bundle::append(&mut self.archive, &format!("{name}/"), b"");
-        } else if metadata.len() > MAX_PACKED_FILE_BYTES || self.archive.len() > MAX_BUNDLE_BYTES {
+        } else if self.packs_all && self.archive.len() as u64 + metadata.len() > MAX_DETACHED_BYTES
+        {
+            return Err(CliError::usage(format!(
+                "with {}, the job's files exceed the {} MiB that --detach can send; use --checkpoint instead, \
+                 which does not need this command after the first checkpoint",
+                path.display(),
+                MAX_DETACHED_BYTES >> 20
+            )));
+        } else if !self.packs_all
+            && (metadata.len() > MAX_PACKED_FILE_BYTES || self.archive.len() > MAX_BUNDLE_BYTES)
+        {
             self.lazy_files.push(LazyBundleFile { path: name, size: metadata.len(), mode });
             self.sources.push(LazyUploadFile { path: path.to_owned(), size: metadata.len() });
         } else {

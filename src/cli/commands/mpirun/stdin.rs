@@ -11,7 +11,7 @@ use faasm_blobs::MAX_BLOB;
 use faasm_wire::calls::INLINE_MAX;
 
 use crate::client::{ClusterClient, RESPONSE_TIMEOUT};
-use crate::exit::CliResult;
+use crate::exit::{CliError, CliResult};
 use crate::{input, out};
 
 /// How long to wait for the end of stdin before starting the job.
@@ -40,6 +40,28 @@ impl MpirunStdin {
             None if io::stdin().is_terminal() && !is_in_foreground() => Ok(all(Vec::new())),
             None => Self::from_chunks(StdinRemainder::open().0),
         }
+    }
+
+    /// Reads the rest now, for a job that outlives this process. A pipe or a terminal that has been silent
+    /// so far may never end, and is left alone.
+    pub fn finish(&mut self) -> CliResult<()> {
+        let Some(StdinRemainder(chunks)) = self.rest.take() else { return Ok(()) };
+        let is_file = std::fs::metadata("/dev/stdin").is_ok_and(|it| it.is_file());
+        if self.initial.is_empty() && !is_file {
+            if !io::stdin().is_terminal() {
+                out::note(
+                    "faasm: warning: stdin has no data yet, so the job gets none; `--stdin -` waits for it",
+                );
+            }
+            return Ok(());
+        }
+        for chunk in chunks {
+            self.initial.extend(chunk.map_err(input::stdin_error)?);
+            if self.initial.len() as u64 > MAX_BLOB {
+                return Err(CliError::usage("stdin is too large for --detach"));
+            }
+        }
+        Ok(())
     }
 
     fn from_chunks(chunks: Receiver<io::Result<Vec<u8>>>) -> CliResult<Self> {

@@ -1,5 +1,7 @@
-//! The jobs on this node that wait for capacity. Each user's jobs start in FIFO order, and users do
-//! not wait for each other. Nor does any job wait for one that is compiling. Bounded per user and per node. Pure.
+//! The jobs of this launcher that have not started, bounded per user and per node. Pure.
+//!
+//! Jobs outside the queue wait only for instance permits. Each user's start in FIFO order, and users do not
+//! wait for each other. Nor does any job wait for one that is compiling.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -7,11 +9,21 @@ use std::sync::{Arc, Weak};
 use faasm_types::id::{CallId, Name};
 use parking_lot::Mutex;
 
-pub const MAX_JOBS_PER_USER: usize = 64;
-pub const MAX_JOBS_PER_NODE: usize = 1024;
+#[derive(Debug, Clone, Copy)]
+pub struct PendingLimits {
+    pub per_user: usize,
+    pub per_node: usize,
+}
+
+impl PendingLimits {
+    /// Each of these jobs holds one of its user's permits, and the first of each user polls the nodes.
+    pub const IMMEDIATE: Self = Self { per_user: 64, per_node: 1024 };
+    /// Each of these jobs holds its input in memory.
+    pub const QUEUED: Self = Self { per_user: 4096, per_node: 16_384 };
+}
 
 #[derive(Debug, Default)]
-pub struct JobQueue {
+pub struct PendingJobs {
     waiting: Mutex<HashMap<Name, VecDeque<QueuedJob>>>,
 }
 
@@ -23,23 +35,28 @@ struct QueuedJob {
 
 /// A job's entry in the queue. Removed when dropped.
 #[derive(Debug)]
-pub struct JobQueueEntry {
-    queue: Weak<JobQueue>,
+pub struct PendingJob {
+    queue: Weak<PendingJobs>,
     user: Name,
     job: CallId,
 }
 
-impl JobQueue {
+impl PendingJobs {
     /// Enqueues a job, unless the queue is full.
-    pub fn join(self: &Arc<Self>, user: &Name, job: CallId) -> Option<JobQueueEntry> {
+    pub fn join(
+        self: &Arc<Self>,
+        user: &Name,
+        job: CallId,
+        limits: PendingLimits,
+    ) -> Option<PendingJob> {
         let mut waiting = self.waiting.lock();
         let total: usize = waiting.values().map(VecDeque::len).sum();
         let of_user = waiting.get(user).map_or(0, VecDeque::len);
-        if total >= MAX_JOBS_PER_NODE || of_user >= MAX_JOBS_PER_USER {
+        if total >= limits.per_node || of_user >= limits.per_user {
             return None;
         }
         waiting.entry(user.clone()).or_default().push_back(QueuedJob { call: job, is_ready: true });
-        Some(JobQueueEntry { queue: Arc::downgrade(self), user: user.clone(), job })
+        Some(PendingJob { queue: Arc::downgrade(self), user: user.clone(), job })
     }
 
     fn jobs_ahead(&self, user: &Name, job: CallId) -> usize {
@@ -66,7 +83,7 @@ impl JobQueue {
     }
 }
 
-impl JobQueueEntry {
+impl PendingJob {
     /// The number of the user's jobs that are ahead of this one.
     pub fn jobs_ahead(&self) -> usize {
         self.queue.upgrade().map_or(0, |queue| queue.jobs_ahead(&self.user, self.job))
@@ -82,7 +99,7 @@ impl JobQueueEntry {
     }
 }
 
-impl Drop for JobQueueEntry {
+impl Drop for PendingJob {
     fn drop(&mut self) {
         if let Some(queue) = self.queue.upgrade() {
             queue.leave(&self.user, self.job);
@@ -94,14 +111,17 @@ impl Drop for JobQueueEntry {
 mod tests {
     use super::*;
 
+    const LIMITS: PendingLimits = PendingLimits::IMMEDIATE;
+
     fn name(text: &str) -> Name {
         Name::new(text).unwrap()
     }
 
     #[test]
     fn a_job_that_is_not_ready_is_passed_but_keeps_its_position() {
-        let queue = Arc::new(JobQueue::default());
-        let [first, second] = [1, 2].map(|job| queue.join(&name("a"), CallId(job)).unwrap());
+        let queue = Arc::new(PendingJobs::default());
+        let [first, second] =
+            [1, 2].map(|job| queue.join(&name("a"), CallId(job), LIMITS).unwrap());
         first.set_ready(false);
         assert_eq!(second.jobs_ahead(), 0);
         first.set_ready(true);
@@ -110,10 +130,10 @@ mod tests {
 
     #[test]
     fn jobs_of_a_user_go_in_order_and_users_do_not_wait_for_each_other() {
-        let queue = Arc::new(JobQueue::default());
-        let first = queue.join(&name("a"), CallId(1)).unwrap();
-        let second = queue.join(&name("a"), CallId(2)).unwrap();
-        let other = queue.join(&name("b"), CallId(3)).unwrap();
+        let queue = Arc::new(PendingJobs::default());
+        let first = queue.join(&name("a"), CallId(1), LIMITS).unwrap();
+        let second = queue.join(&name("a"), CallId(2), LIMITS).unwrap();
+        let other = queue.join(&name("b"), CallId(3), LIMITS).unwrap();
         assert_eq!((first.jobs_ahead(), second.jobs_ahead(), other.jobs_ahead()), (0, 1, 0));
         drop(first);
         assert_eq!(second.jobs_ahead(), 0);
@@ -121,19 +141,19 @@ mod tests {
 
     #[test]
     fn the_queue_is_bounded_per_user_and_per_node() {
-        let queue = Arc::new(JobQueue::default());
+        let queue = Arc::new(PendingJobs::default());
         let mut entries = Vec::new();
-        for job in 0..MAX_JOBS_PER_USER {
-            entries.push(queue.join(&name("a"), CallId(job as u128)).unwrap());
+        for job in 0..LIMITS.per_user {
+            entries.push(queue.join(&name("a"), CallId(job as u128), LIMITS).unwrap());
         }
-        assert!(queue.join(&name("a"), CallId(999)).is_none());
-        for user in 1..MAX_JOBS_PER_NODE / MAX_JOBS_PER_USER {
-            for job in 0..MAX_JOBS_PER_USER {
-                let job = CallId((user * MAX_JOBS_PER_USER + job) as u128);
-                entries.push(queue.join(&name(&format!("u{user}")), job).unwrap());
+        assert!(queue.join(&name("a"), CallId(999), LIMITS).is_none());
+        for user in 1..LIMITS.per_node / LIMITS.per_user {
+            for job in 0..LIMITS.per_user {
+                let job = CallId((user * LIMITS.per_user + job) as u128);
+                entries.push(queue.join(&name(&format!("u{user}")), job, LIMITS).unwrap());
             }
         }
-        assert!(queue.join(&name("late"), CallId(99_999)).is_none());
+        assert!(queue.join(&name("late"), CallId(99_999), LIMITS).is_none());
         drop(entries);
         assert!(queue.waiting.lock().is_empty());
     }
