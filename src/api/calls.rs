@@ -346,6 +346,9 @@ pub struct NodeView {
     /// Whether an admin has drained it, so that it accepts no new calls.
     #[serde(default)]
     pub draining: bool,
+    /// Whether it is a worker node, which runs calls but holds no replica and no vote.
+    #[serde(default)]
+    pub worker: bool,
     /// Its zone, if it has one.
     #[serde(default)]
     pub zone: Option<String>,
@@ -382,6 +385,7 @@ impl NodesView {
                 voter: member.voter,
                 leader: raft.leader == Some(member.node),
                 draining: member.draining,
+                worker: member.worker,
                 zone: placement.zone(member.node).map(str::to_owned),
                 nearly_full: placement.is_nearly_full(member.node),
                 session: member.session.map(|incarnation| incarnation.to_string()),

@@ -106,6 +106,7 @@ fn a_function_shows_its_limits_and_placement() {
 #[test]
 fn nodes_join_what_consensus_and_the_connections_know() {
     let member = |id, session| MemberView {
+        worker: false,
         keys: Vec::new(),
         draining: false,
         node: NodeId(id),

@@ -22,6 +22,16 @@ pub struct JoinRequest {
     /// The protocol versions that the joining node supports, which must include the cluster version.
     #[serde(default)]
     pub protocol: Option<ProtocolRange>,
+    /// Whether it joins as a worker node. A token for worker nodes implies this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub worker: bool,
+}
+
+/// The start of a join token that admits only worker nodes. The token's hash covers it.
+pub const WORKER_TOKEN_PREFIX: &str = "faasm_join_worker_";
+
+pub fn is_worker_token(token: &str) -> bool {
+    token.trim().starts_with(WORKER_TOKEN_PREFIX)
 }
 
 /// The response to a join request: everything that the new node needs to start.
@@ -62,11 +72,14 @@ pub struct TokenRequest {
     pub expires_s: u64,
     /// The number of nodes that may join with it.
     pub uses: u32,
+    /// Whether the nodes that use it become worker nodes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub worker: bool,
 }
 
 impl Default for TokenRequest {
     fn default() -> Self {
-        Self { expires_s: 24 * 3600, uses: 1 }
+        Self { expires_s: 24 * 3600, uses: 1, worker: false }
     }
 }
 

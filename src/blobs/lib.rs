@@ -202,7 +202,8 @@ impl Blobs {
                 pins: Arc::default(),
             });
         }
-        let members = BlobMembers::new(me, options.copies, nodes, topology);
+        let members =
+            BlobMembers::new(me, options.copies, nodes, topology).with_cache(options.is_cache);
         let store =
             BlobStore::start(members, dir, &options, Arc::new(net.clone()), runtime).await?;
         let server = BlobServer::new(store.local.clone(), transfer::REPLY_TIMEOUT);

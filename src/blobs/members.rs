@@ -39,11 +39,17 @@ pub struct BlobMembers {
     nodes: BlobNodes,
     topology: BlobTopology,
     leaving: Arc<AtomicBool>,
+    /// Whether this node is never a target, so that its copy counts towards no majority.
+    is_cache: bool,
 }
 
 impl BlobMembers {
     pub fn new(me: NodeId, copies: usize, nodes: BlobNodes, topology: BlobTopology) -> Self {
-        Self { me, copies, nodes, topology, leaving: Arc::default() }
+        Self { me, copies, nodes, topology, leaving: Arc::default(), is_cache: false }
+    }
+
+    pub fn with_cache(self, is_cache: bool) -> Self {
+        Self { is_cache, ..self }
     }
 
     pub fn placement(&self) -> BlobPlacement {
@@ -57,12 +63,12 @@ impl BlobMembers {
         BlobPlacement { nodes, copies, topology }
     }
 
-    /// The sorted members. This node is always included unless it is leaving, so that an incomplete
+    /// The sorted members. This node is always included unless it is leaving or a cache, so that an incomplete
     /// list can only make it retain more blobs than necessary, never fewer.
     pub fn all(&self) -> Vec<NodeId> {
         let mut nodes = (self.nodes)();
         nodes.retain(|node| *node != self.me);
-        if !self.leaving.load(Ordering::SeqCst) || nodes.is_empty() {
+        if !self.is_cache && (!self.leaving.load(Ordering::SeqCst) || nodes.is_empty()) {
             nodes.push(self.me);
         }
         nodes.sort_unstable();

@@ -112,9 +112,14 @@ impl ConsensusView for Consensus {
 
     fn record_holders(&self) -> BTreeSet<NodeId> {
         let live = self.live_members();
-        let all_draining = live.iter().all(|(_, _, is_draining)| *is_draining);
-        let holders = live.into_iter().filter(|(_, _, is_draining)| all_draining || !is_draining);
+        let has_storage = live.iter().any(|(_, _, stores_data)| *stores_data);
+        let holders = live.into_iter().filter(|(_, _, stores_data)| *stores_data || !has_storage);
         holders.map(|(node, ..)| node).collect()
+    }
+
+    fn is_active_worker(&self, node: NodeId) -> bool {
+        let members = self.membership();
+        members.is_worker(node) && !members.is_leaving(node)
     }
 
     fn own_session(&self) -> Option<u64> {

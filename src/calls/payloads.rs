@@ -270,6 +270,7 @@ impl PayloadStore {
     fn successors(&self, call: CallId) -> Vec<NodeId> {
         let weight = |node| rendezvous::call_weight(call, node);
         let mut nodes = rendezvous::ranked(self.node.connected().into_keys(), weight);
+        nodes.sort_by_key(|node| self.node.consensus.is_active_worker(*node));
         nodes.truncate(MAX_SUCCESSORS);
         nodes
     }

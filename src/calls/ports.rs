@@ -97,9 +97,13 @@ pub trait ConsensusView: Send + Sync {
     fn session_is_live(&self) -> bool;
     /// The nodes with a live session.
     fn sessions(&self) -> BTreeMap<NodeId, Incarnation>;
-    /// The nodes that may store records: those with a live session, except draining ones unless all
-    /// are draining.
+    /// The nodes that may store records: those with a live session, except worker nodes and draining
+    /// ones unless there are no others.
     fn record_holders(&self) -> BTreeSet<NodeId>;
+    /// Whether a node runs calls although it holds no records.
+    fn is_active_worker(&self, _node: NodeId) -> bool {
+        false
+    }
     /// The log index that opened this node's session, if the session is live.
     fn own_session(&self) -> Option<u64>;
     /// The log index that opened a node's current session.

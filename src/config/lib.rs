@@ -196,7 +196,8 @@ pub struct ConsensusOptions {
     /// catches up from a snapshot.
     pub snapshot_after: u64,
     /// How long a voter may be down before another node is promoted to replace it. A lower value
-    /// restores fault tolerance sooner, but may replace nodes that are only restarting.
+    /// restores fault tolerance sooner, but may replace nodes that are only restarting. A worker node is
+    /// removed after this time.
     #[serde(with = "TimeSetting")]
     pub replace_after: Duration,
 }
@@ -398,6 +399,9 @@ pub struct BlobOptions {
     /// setting: the command line sets it for a temporary node.
     #[serde(skip)]
     pub is_temporary: bool,
+    /// Whether the node only caches blobs. Not a setting: it is true of a worker node.
+    #[serde(skip)]
+    pub is_cache: bool,
     /// The memory for blobs in flight, in bytes. Not a setting: the node derives it from its
     /// memory limit.
     #[serde(skip)]
@@ -415,6 +419,7 @@ impl Default for BlobOptions {
             scrub_period: Duration::from_secs(24 * 3600),
             s3: None,
             is_temporary: false,
+            is_cache: false,
             transfer_bytes: u64::MAX,
         }
     }

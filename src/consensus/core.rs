@@ -18,6 +18,7 @@ use super::locks::request::LockEvent;
 use super::machine::{AppliedEntry, MachineChange, StateMachine};
 use super::membership::admission::MemberAdmission;
 use super::membership::voter_changes::VoterPlanner;
+use super::membership::worker_expiry::WorkerExpiry;
 use super::raft::fatal_error::FatalError;
 use super::raft::group_config::GroupConfig;
 use super::raft::log::{LoadedLog, RaftDisk};
@@ -95,6 +96,7 @@ pub struct ConsensusCore<D: RaftDisk> {
     reads: PendingReads,
     sessions: LeaderSessions,
     voter_planner: VoterPlanner,
+    worker_expiry: WorkerExpiry,
     pub(super) shard_proposer: ShardProposer,
     pub(super) lock_client: LockClient,
     pub(super) lease: SessionLease,
@@ -140,6 +142,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
             reads: PendingReads::new(number_base),
             sessions: LeaderSessions::new(settings.session_ttl, number_base),
             voter_planner: VoterPlanner::new(me, settings.replace_after),
+            worker_expiry: WorkerExpiry::new(settings.replace_after),
             shard_proposer: ShardProposer::new(settings.replace_after),
             lock_client: LockClient::default(),
             is_stopping: false,
@@ -285,8 +288,20 @@ impl<D: RaftDisk> ConsensusCore<D> {
         }
         let is_leader = self.established_term.is_some();
         self.voter_planner.tick(&mut self.raft, is_leader, self.is_stopping, now);
+        self.expire_workers(is_leader, now);
         self.shard_proposer.tick();
         self.queue_join_requests();
+    }
+
+    fn expire_workers(&mut self, is_leader: bool, now: Instant) {
+        let machine = self.raft.machine();
+        let workers = machine.members().workers().iter().copied();
+        let down = workers.filter(|node| is_leader && machine.session(*node).is_none());
+        for node in self.worker_expiry.tick(down, now) {
+            tracing::info!(%node, "removing a worker node that is down");
+            // A proposal that is dropped or lost is repeated.
+            self.append(ConsensusCommand::Member(MemberCommand::ExpireWorker { node }));
+        }
     }
 
     /// Begins shutdown: gives up the session lease immediately and proposes the session's expiry. A

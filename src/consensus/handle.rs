@@ -304,6 +304,7 @@ impl Consensus {
                 http: session.map_or_else(|| member.http.clone(), |s| s.http.clone()),
                 keys: member.keys.clone(),
                 draining: member.draining,
+                worker: members.is_worker(member.node),
                 session: session.map(|session| session.id.incarnation),
             }
         };
@@ -314,13 +315,15 @@ impl Consensus {
         }
     }
 
-    /// The id, incarnation and drain flag of each member with a live session. Cheaper than
-    /// `members`, because it is on the path of every call.
+    /// The id and incarnation of each member with a live session, and whether it is to hold replicas.
+    /// Cheaper than `members`, because it is on the path of every call.
     pub fn live_members(&self) -> Vec<(NodeId, Incarnation, bool)> {
         let (sessions, members) = (self.inner.shared.sessions(), self.membership());
         let all = members.all().values();
         let live = all.filter_map(|member| Some((member, sessions.get(&member.node)?)));
-        live.map(|(member, session)| (member.node, session.id.incarnation, member.draining))
+        let stores_data =
+            |member: &ClusterMember| !member.draining && !members.is_worker(member.node);
+        live.map(|(member, session)| (member.node, session.id.incarnation, stores_data(member)))
             .collect()
     }
 

@@ -112,8 +112,17 @@ pub struct MemberView {
     pub keys: Vec<KeyHash>,
     /// Whether the member is in drain mode, in which new calls run on other nodes.
     pub draining: bool,
+    /// Whether it is a worker node, which holds no replica and no vote.
+    pub worker: bool,
     /// The incarnation that holds the member's live session, if any.
     pub session: Option<Incarnation>,
+}
+
+impl MemberView {
+    /// Whether it is to hold replicas.
+    pub fn stores_data(&self) -> bool {
+        !self.draining && !self.worker
+    }
 }
 
 /// The Raft state of this node, for status output and metrics.

@@ -329,6 +329,9 @@ impl StateMachine {
         let leaving = match &command {
             MemberCommand::Remove { node } => Some(*node),
             MemberCommand::Join { replaces, .. } => *replaces,
+            MemberCommand::ExpireWorker { node } if live(*node) => {
+                return CommandResponse::Rejected(format!("node {node} has a session again"));
+            }
             _ => None,
         };
         let context = self.shard_context(proposer, &live);

@@ -51,6 +51,8 @@ pub enum RaftRecoveryError {
     Empty(NodeId),
     #[error("node {0} was removed from the cluster; use another node, or restore a backup")]
     Removed(NodeId),
+    #[error("node {0} is a worker node, and has no data; use a storage node, or restore a backup")]
+    Worker(NodeId),
     #[error("{} has changed since it was inspected; stop the node, and try again", .0.display())]
     Changed(PathBuf),
     #[error("failed to {step}: {reason}")]
@@ -103,6 +105,9 @@ impl OfflineLog {
         let machine = replay(&loaded)?;
         if machine.members().was_removed(me) {
             return Err(RaftRecoveryError::Removed(me));
+        }
+        if machine.members().is_worker(me) {
+            return Err(RaftRecoveryError::Worker(me));
         }
         if machine.members().get(me).is_none() {
             return Err(RaftRecoveryError::Empty(me));

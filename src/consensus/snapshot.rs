@@ -118,6 +118,7 @@ impl StateMachine {
             ("audit", self.audit.section()),
             ("placement", self.placement.to_section()),
             ("cut", self.cut.to_section()),
+            ("workers", self.members.workers_section()),
         ];
         sections.into_iter().filter_map(|(name, bytes)| Some((name.to_owned(), bytes?))).collect()
     }
@@ -133,6 +134,7 @@ impl StateMachine {
                 PlacementTable::from_section(bytes).map(|it| self.placement = Arc::new(it))
             }
             "cut" => CutTable::from_section(bytes).map(|table| self.cut = table),
+            "workers" => Arc::make_mut(&mut self.members).restore_workers(bytes),
             "token-scopes" => Arc::make_mut(&mut self.users).restore_scopes(bytes),
             // Ignoring a section would make this node's state diverge.
             _ => Err(InvalidMetadata::UnknownSection(name.to_owned())),

@@ -75,6 +75,7 @@ mod tests {
     #[test]
     fn pins_must_name_members() {
         let member = |id| MemberView {
+            worker: false,
             keys: Vec::new(),
             draining: false,
             node: NodeId(id),

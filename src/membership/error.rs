@@ -26,8 +26,10 @@ pub enum MembershipError {
     TokenLifetime(u64),
     #[error("no such node or join token")]
     NotFound,
-    #[error("cannot drain node {0}: no other node is up and accepting calls")]
+    #[error("cannot drain node {0}: no other storage node is up and accepting calls")]
     LastActiveNode(NodeId),
+    #[error("worker nodes cannot join during an upgrade; run `faasm upgrade finalize`")]
+    NotFinalized,
     #[error("node {node} is up; drain it first (`faasm nodes drain {node}`), {alternative}")]
     NotDrained { node: NodeId, alternative: &'static str },
     #[error(
@@ -80,6 +82,7 @@ impl MembershipError {
             | Self::Version(_)
             | Self::TokenLifetime(_)
             | Self::LastActiveNode(_) => Errno::Inval,
+            Self::NotFinalized => Errno::NoSys,
             Self::NotFound | Self::UserNotFound(_) => Errno::NoEnt,
             Self::NotDrained { .. } | Self::StillDraining { .. } | Self::OnlyReplica { .. } => {
                 Errno::Again

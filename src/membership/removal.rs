@@ -26,7 +26,7 @@ pub async fn set_draining(
     draining: bool,
 ) -> Result<&'static str, MembershipError> {
     let members = handles.consensus.members();
-    let is_active = |member: &MemberView| !member.draining && member.session.is_some();
+    let is_active = |member: &MemberView| member.stores_data() && member.session.is_some();
     if draining && !members.iter().any(|member| member.node != node && is_active(member)) {
         return Err(MembershipError::LastActiveNode(node));
     }

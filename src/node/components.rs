@@ -35,6 +35,7 @@ use super::{
     BLOBS_DIR, COMPILED_DIR, KEYS_DIR, RAFT_DIR, SPILL_DIR, STATE_DIR, blob_location, bootstrap,
     disk_usage, memory, modules,
 };
+use crate::setup::WorkerDirectory;
 
 async fn start_consensus(
     config: &NodeConfig,
@@ -78,11 +79,15 @@ async fn start_blobs(
         me: config.node,
         cluster: config.cluster.cluster_id().context("the cluster has no valid `id`")?,
         dir: config.data_dir.join(BLOBS_DIR),
-        options: BlobOptions { transfer_bytes, ..config.options.blobs.clone() },
+        options: BlobOptions {
+            transfer_bytes,
+            is_cache: WorkerDirectory::is_one(&config.data_dir),
+            ..config.options.blobs.clone()
+        },
         bucket_transfers: memory.descriptors.bucket_transfers(),
         net: net.clone(),
         nodes: Arc::new(move || {
-            members.members().into_iter().filter(|m| !m.draining).map(|m| m.node).collect()
+            members.members().into_iter().filter(|m| m.stores_data()).map(|m| m.node).collect()
         }),
         topology: Arc::new(move || placement.topology()),
     };

@@ -127,8 +127,10 @@ pub struct Node {
 pub enum NodeExitReason {
     /// Consensus or the state store has failed permanently.
     Failed(String),
-    /// The cluster has removed it.
+    /// An admin has removed it.
     Removed,
+    /// It was removed while it was down or cut off, as happens to a worker node.
+    RemovedWhileAbsent,
 }
 
 impl Node {
@@ -275,11 +277,17 @@ impl Node {
     /// then it no longer accepts calls.
     pub async fn wait_for_exit(&self) -> NodeExitReason {
         let mut ticks = tokio::time::interval(HEALTH_CHECK_INTERVAL);
+        let mut was_present = false;
         loop {
             ticks.tick().await;
             if self.was_removed() {
-                return NodeExitReason::Removed;
+                return if was_present {
+                    NodeExitReason::Removed
+                } else {
+                    NodeExitReason::RemovedWhileAbsent
+                };
             }
+            was_present = self.handles.consensus.session_is_live();
             let failure = self.handles.consensus.failure();
             if let Some(reason) = failure.or_else(|| self.handles.state.failure()) {
                 return NodeExitReason::Failed(reason);

@@ -11,7 +11,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::limit_signals::{CpuTimeSignal, FileSizeSignal};
 pub use crate::process_limits::{ProcessLimitError, prepare_limits};
-use crate::setup::{NodeDirectory, SetupError, track_peers, wait_until_free};
+use crate::setup::{NodeDirectory, SetupError, WorkerDirectory, track_peers, wait_until_free};
 use crate::thread_limit::{check_threads, report_thread_limit};
 use crate::{Node, NodeExitReason};
 
@@ -44,9 +44,17 @@ pub enum RunError {
     Failed { node: NodeId, reason: String },
 }
 
+/// How a node's process goes on after the node has stopped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AfterStop {
+    Exit,
+    /// It is a worker node that has expired, and should join again.
+    Rejoin,
+}
+
 /// Starts the node, runs it until it is signaled, removed or fails, and stops it.
 /// `owns_cluster_file` is false if the operator maintains that file.
-pub fn run(config: NodeConfig, owns_cluster_file: bool) -> Result<(), RunError> {
+pub fn run(config: NodeConfig, owns_cluster_file: bool) -> Result<AfterStop, RunError> {
     prepare_limits()?;
     reserve_descriptors();
     if let LocalAddresses { http: Some(http), quic: Some(quic), .. } = config.options.addresses {
@@ -78,7 +86,10 @@ fn control_workers() -> usize {
     (faasm_util::cores::available() / 2).max(1)
 }
 
-async fn run_until_stopped(config: NodeConfig, owns_cluster_file: bool) -> Result<(), RunError> {
+async fn run_until_stopped(
+    config: NodeConfig,
+    owns_cluster_file: bool,
+) -> Result<AfterStop, RunError> {
     // Install the handlers first, so that a signal during startup is not lost.
     let mut stop = StopSignals::install().map_err(RunError::Signals)?;
     let mut cpu_time = CpuTimeSignal::install().map_err(RunError::Signals)?;
@@ -92,7 +103,7 @@ async fn run_until_stopped(config: NodeConfig, owns_cluster_file: bool) -> Resul
         started = Node::start(config) => started.map_err(|error| RunError::Start(id, error))?,
         name = stop.recv() => {
             tracing::info!("received {name} during startup; exiting");
-            return Ok(());
+            return Ok(AfterStop::Exit);
         }
     };
     tracing::info!(
@@ -101,7 +112,7 @@ async fn run_until_stopped(config: NodeConfig, owns_cluster_file: bool) -> Resul
         memory_limit_mib = node.handles().memory.limit >> 20,
         "node started"
     );
-    let mut result = Ok(());
+    let mut result = Ok(AfterStop::Exit);
     tokio::select! {
         name = stop.recv() => tracing::info!("received {name}; stopping"),
         error = cpu_time.recv() => {
@@ -114,7 +125,16 @@ async fn run_until_stopped(config: NodeConfig, owns_cluster_file: bool) -> Resul
         never = report_thread_limit() => match never {},
         () = track_peers(&dir, cluster, node.handles()), if owns_cluster_file => {}
         ending = node.wait_for_exit() => match ending {
-            NodeExitReason::Removed => {
+            NodeExitReason::RemovedWhileAbsent if WorkerDirectory::is_one(&dir) => {
+                tracing::info!("node {id} was removed while it was absent; joining again");
+                // Its calls have been declared lost.
+                grace = Duration::ZERO;
+                result = match std::fs::write(&removed, "") {
+                    Ok(()) => Ok(AfterStop::Rejoin),
+                    Err(error) => Err(SetupError::File(removed, error).into()),
+                };
+            }
+            NodeExitReason::Removed | NodeExitReason::RemovedWhileAbsent => {
                 tracing::info!(
                     "node {id} was removed from the cluster; stopping. To rejoin, start it with an \
                      empty data directory and `--join`"
@@ -135,7 +155,10 @@ async fn run_until_stopped(config: NodeConfig, owns_cluster_file: bool) -> Resul
             Ok(()) => tracing::info!("stopped"),
             Err(_) => tracing::warn!("shutdown timed out; exiting anyway"),
         },
-        name = stop.recv() => tracing::warn!("received {name} again; exiting immediately"),
+        name = stop.recv() => {
+            tracing::warn!("received {name} again; exiting immediately");
+            result = result.map(|_| AfterStop::Exit);
+        }
     }
     result
 }

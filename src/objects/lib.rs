@@ -154,12 +154,12 @@ impl Objects {
         ObjectPlacement { eligible, topology: self.node.consensus.topology() }
     }
 
-    /// The processes whose replicas count: those with a session that are not about to leave.
+    /// The processes whose replicas count: those of storage nodes with a session that are not about to leave.
     fn eligible_holders(&self) -> Vec<ObjectHolder> {
         let stopping = self.node.is_stopping.load(Ordering::Relaxed).then_some(self.node.me.node);
         let members = self.node.consensus.live_members().into_iter();
         members
-            .filter(|(node, _, is_draining)| !is_draining && Some(*node) != stopping)
+            .filter(|(node, _, stores_data)| *stores_data && Some(*node) != stopping)
             .map(|(node, incarnation, _)| ObjectHolder { node, incarnation })
             .collect()
     }

@@ -210,8 +210,12 @@ fn check_pin(node: &CallPorts, pin: &[NodeId]) -> Result<(), CallError> {
     }
     let connected = node.connected();
     let sessions = node.consensus.sessions();
-    let not_draining = node.consensus.record_holders();
-    let is_draining = |pinned| sessions.contains_key(pinned) && !not_draining.contains(pinned);
+    let holders = node.consensus.record_holders();
+    let is_draining = |pinned| {
+        sessions.contains_key(pinned)
+            && !holders.contains(pinned)
+            && !node.consensus.is_active_worker(*pinned)
+    };
     if pin.iter().any(|pinned| {
         (*pinned == node.me || connected.contains_key(pinned)) && !is_draining(pinned)
     }) {

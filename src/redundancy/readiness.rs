@@ -45,7 +45,7 @@ impl Redundancy {
         let (catch_up, session) = (self.catch_up.lock(), self.live_session());
         match session {
             None => vec![Deficit::NoQuorum(self.node.me).to_string()],
-            Some(_) if self.is_draining() => Vec::new(),
+            Some(_) if self.expects_no_replicas() => Vec::new(),
             Some(_) if session == catch_up.session => catch_up.pending.clone(),
             Some(_) => vec![format!("{} is checking its replicas", self.node.me)],
         }
@@ -61,7 +61,7 @@ impl Redundancy {
         let mut is_new = marker.exists();
         loop {
             let session = self.live_session();
-            let pause = if self.is_draining() {
+            let pause = if self.expects_no_replicas() {
                 (completed_in, *self.catch_up.lock()) = (None, CatchUp::default());
                 SURVEY_INTERVAL.1
             } else if session.is_none() {
@@ -95,7 +95,8 @@ impl Redundancy {
         self.node.consensus.session().filter(|_| self.node.consensus.session_is_live())
     }
 
-    fn is_draining(&self) -> bool {
-        self.node.consensus.membership().get(self.node.me).is_some_and(|member| member.draining)
+    fn expects_no_replicas(&self) -> bool {
+        let (members, me) = (self.node.consensus.membership(), self.node.me);
+        members.is_worker(me) || members.get(me).is_some_and(|member| member.draining)
     }
 }

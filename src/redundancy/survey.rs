@@ -52,14 +52,14 @@ impl RedundancySetup {
         let Ok(index) = self.consensus.read_barrier(Instant::now() + STEP_TIMEOUT).await else {
             return Survey::NoQuorum(self.me);
         };
-        let members = self.consensus.members();
+        let members = self.surveyed_members();
         let placement = self.consensus.placement();
         let select = |keep: &dyn Fn(&MemberView) -> bool| -> Vec<NodeId> {
             members.iter().filter(|member| keep(member)).map(|member| member.node).collect()
         };
         let down = select(&|member| !self.is_up(member));
         let nodes = CensusNodes {
-            storing: select(&|member| !member.draining),
+            storing: select(&MemberView::stores_data),
             live: select(&|member| member.session.is_some()),
             subjects: select(&|member| {
                 !down.contains(&member.node)
@@ -74,7 +74,7 @@ impl RedundancySetup {
         let identity = |member: &MemberView| (member.node, member.session, member.draining);
         let mut stores: Box<[StoreCensus; Store::ALL.len()]> =
             stores.try_into().expect("there is one census for each store");
-        if !self.consensus.members().iter().map(identity).eq(members.iter().map(identity)) {
+        if !self.surveyed_members().iter().map(identity).eq(members.iter().map(identity)) {
             stores[Store::Raft as usize].changing = Some("the members are changing".to_owned());
         }
         if placement != self.consensus.placement() {
@@ -83,11 +83,18 @@ impl RedundancySetup {
         Survey::Complete { down, layout: self.layout(&members), stores }
     }
 
+    /// Worker nodes come and go without any effect on the replicas.
+    fn surveyed_members(&self) -> Vec<MemberView> {
+        let mut members = self.consensus.members();
+        members.retain(|member| !member.worker || member.node == self.me);
+        members
+    }
+
     fn layout(&self, members: &[MemberView]) -> ClusterLayout {
         let placement = self.consensus.placement();
         let needs_finalize = self.predates_placement();
         let mut layout = ClusterLayout { needs_finalize, ..ClusterLayout::default() };
-        for member in members {
+        for member in members.iter().filter(|member| !member.worker) {
             match placement.zone(member.node) {
                 Some(zone) => layout.zones.entry(zone.to_owned()).or_default().push(member.node),
                 None if member.draining => {}

@@ -137,7 +137,7 @@ impl ShardConsensus for Consensus {
     }
 
     fn member_ids(&self) -> Vec<NodeId> {
-        self.membership().all().keys().copied().collect()
+        self.membership().storage_nodes().map(|member| member.node).collect()
     }
 
     fn session_is_live(&self) -> bool {

@@ -11,6 +11,8 @@
 //! D/n1/node.log       its log
 //! D/n1/node.pid       its pid file
 //! D/n1/removed        exists once n1 has been removed from the cluster
+//! D/workers           the number of worker nodes, if `up --workers` was used
+//! D/w1/               the first worker node's data directory, log and pid file
 //! D/lock              locked while a command modifies the cluster
 //! ```
 
@@ -65,6 +67,10 @@ impl ClusterDirectory {
 
     pub fn web(&self) -> PathBuf {
         self.root.join("web.toml")
+    }
+
+    pub fn worker_count(&self) -> PathBuf {
+        self.root.join("workers")
     }
 
     pub fn ca(&self) -> PathBuf {

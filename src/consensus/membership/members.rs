@@ -1,6 +1,6 @@
 //! The replicated table of cluster members. It is pure and deterministic.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use faasm_config::{ClusterConfig, NodeAddress};
 use faasm_types::id::NodeId;
@@ -9,6 +9,8 @@ use faasm_wire::consensus::members::{
     ClusterCa, ClusterMember, JoinToken, KeyHash, MemberCommand, TokenHash,
 };
 use rkyv::{Archive, Deserialize, Serialize};
+
+use crate::rejection::InvalidMetadata;
 
 /// Maximum number of nodes in a cluster. It also bounds the per-node replicated state: sessions and
 /// recent proposal responses.
@@ -30,6 +32,9 @@ pub struct MemberTable {
     highest_id: u64,
     join_tokens: Vec<JoinToken>,
     ca: Option<ClusterCa>,
+    /// The members that hold no replica and no vote. A snapshot has them in a section of their own.
+    #[rkyv(with = rkyv::with::Skip)]
+    workers: BTreeSet<NodeId>,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -59,6 +64,32 @@ impl MemberTable {
 
     pub fn get(&self, node: NodeId) -> Option<&ClusterMember> {
         self.members.get(&node)
+    }
+
+    pub fn is_worker(&self, node: NodeId) -> bool {
+        self.workers.contains(&node)
+    }
+
+    pub fn workers(&self) -> &BTreeSet<NodeId> {
+        &self.workers
+    }
+
+    /// The members that are not worker nodes.
+    pub fn storage_nodes(&self) -> impl Iterator<Item = &ClusterMember> {
+        self.members.values().filter(|member| !self.is_worker(member.node))
+    }
+
+    /// The section of a snapshot; `None` without worker nodes.
+    pub(crate) fn workers_section(&self) -> Option<Vec<u8>> {
+        let ids: Vec<u64> = self.workers.iter().map(|node| node.0).collect();
+        (!ids.is_empty()).then(|| serde_json::to_vec(&ids).expect("numbers are valid JSON"))
+    }
+
+    pub(crate) fn restore_workers(&mut self, section: &[u8]) -> Result<(), InvalidMetadata> {
+        let ids: Vec<u64> = serde_json::from_slice(section)
+            .map_err(|error| InvalidMetadata::Section("list of worker nodes", error))?;
+        self.workers = ids.into_iter().map(NodeId).collect();
+        Ok(())
     }
 
     pub fn was_removed(&self, node: NodeId) -> bool {
@@ -115,10 +146,13 @@ impl MemberTable {
                 done_if(self.join_tokens.len() < before)
             }
             MemberCommand::Join { token, key, quic, http, replaces, now_ms } => {
-                let joiner =
-                    ClusterMember { node: NodeId(0), quic, http, keys: vec![key], draining: false };
-                self.join(token, joiner, replaces, now_ms)
+                self.join(token, new_member(key, quic, http), replaces, now_ms)
             }
+            MemberCommand::JoinWorker { token, key, quic, http, replaces, now_ms } => {
+                self.join_worker(token, new_member(key, quic, http), replaces, now_ms)
+            }
+            MemberCommand::ExpireWorker { node } if self.is_worker(node) => self.remove(node),
+            MemberCommand::ExpireWorker { .. } => CommandResponse::NotFound,
             MemberCommand::SetDraining { node, draining } => match self.members.get_mut(&node) {
                 Some(member) => {
                     member.draining = draining;
@@ -227,6 +261,7 @@ impl MemberTable {
         }
         if let Some(node) = replaces {
             self.members.remove(&node);
+            self.workers.remove(&node);
         }
         self.highest_id += 1;
         joiner.node = NodeId(self.highest_id);
@@ -234,6 +269,33 @@ impl MemberTable {
         self.join_tokens[index].uses -= 1;
         self.join_tokens.retain(|token| token.uses > 0);
         CommandResponse::Joined(NodeId(self.highest_id))
+    }
+
+    fn join_worker(
+        &mut self,
+        token: TokenHash,
+        joiner: ClusterMember,
+        replaces: Option<NodeId>,
+        now_ms: u64,
+    ) -> CommandResponse {
+        if let Some(node) = replaces.filter(|it| self.get(*it).is_some() && !self.is_worker(*it)) {
+            return CommandResponse::Rejected(format!(
+                "a worker node cannot replace storage node {node}"
+            ));
+        }
+        // The leader may have removed that node meanwhile.
+        let replaces = replaces.filter(|node| self.is_worker(*node));
+        let highest_before = self.highest_id;
+        match self.join(token, joiner, replaces, now_ms) {
+            CommandResponse::Joined(node) if node.0 > highest_before || self.is_worker(node) => {
+                self.workers.insert(node);
+                CommandResponse::Joined(node)
+            }
+            CommandResponse::Joined(node) => {
+                CommandResponse::Rejected(format!("the key belongs to storage node {node}"))
+            }
+            rejection => rejection,
+        }
     }
 
     fn remove(&mut self, node: NodeId) -> CommandResponse {
@@ -244,7 +306,12 @@ impl MemberTable {
             let reason = format!("cannot remove node {node}: it is the only node in the cluster");
             return CommandResponse::Rejected(reason);
         }
+        if self.storage_nodes().all(|member| member.node == node) {
+            let reason = format!("cannot remove node {node}: all other nodes are worker nodes");
+            return CommandResponse::Rejected(reason);
+        }
         self.members.remove(&node);
+        self.workers.remove(&node);
         CommandResponse::Done
     }
 
@@ -289,6 +356,11 @@ pub fn configured_members(cluster: &ClusterConfig) -> Vec<ClusterMember> {
         draining: false,
     };
     cluster.nodes.iter().map(member).collect()
+}
+
+/// The table assigns its id.
+fn new_member(key: KeyHash, quic: String, http: String) -> ClusterMember {
+    ClusterMember { node: NodeId(0), quic, http, keys: vec![key], draining: false }
 }
 
 fn done_if(found: bool) -> CommandResponse {

@@ -23,6 +23,7 @@
 //! | `members`, `users` | the replicated tables, and the rules for changing them |
 //! | `voters`, `voter_changes` | which nodes should vote, and when the leader changes that |
 //! | `admission`, `join_requests` | keeping out nodes that lost their log or were removed |
+//! | `worker_expiry` | when the leader removes a worker node that is down |
 //! | `identity` | which node and cluster a data directory belongs to |
 
 pub(super) mod admission;
@@ -32,3 +33,4 @@ pub mod members;
 pub mod users;
 pub(super) mod voter_changes;
 pub mod voters;
+pub(super) mod worker_expiry;

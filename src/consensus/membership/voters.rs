@@ -2,7 +2,7 @@
 //!
 //! A cluster of one or two nodes has one voter, one of three or four has three, and a larger one
 //! has five. The number is odd, because an additional voter would enlarge the quorum without
-//! tolerating another failure. Draining and removed nodes are not counted. A voter that is
+//! tolerating another failure. Worker nodes, and draining and removed nodes, are not counted. A voter that is
 //! draining, removed or down for too long is replaced by a healthy node.
 //!
 //! The voters are spread over the zones as replicas are. If one zone would have a majority of five
@@ -31,6 +31,8 @@ pub struct VoterHealth {
     pub member: bool,
     /// Whether an admin is draining it.
     pub draining: bool,
+    /// Whether it is a worker node, which never votes.
+    pub worker: bool,
     /// Whether it has a live session.
     pub live: bool,
     /// Whether it has all or nearly all committed entries.
@@ -44,7 +46,7 @@ pub struct VoterHealth {
 
 impl VoterHealth {
     fn is_staying(&self) -> bool {
-        self.member && !self.draining
+        self.member && !self.draining && !self.worker
     }
 
     fn is_healthy(&self) -> bool {
@@ -71,6 +73,7 @@ pub fn node_health(
             // Before the bootstrap, the nodes in the initial configuration are the members.
             member: member.is_some() || !members.is_bootstrapped(),
             draining: member.is_some_and(|member| member.draining),
+            worker: members.is_worker(id),
             live,
             caught_up: live,
             downtime: Duration::ZERO,
@@ -141,9 +144,14 @@ pub fn next_step(
     replicas: usize,
     replace_after: Duration,
 ) -> VoterPlan {
-    let unknown = nodes.iter().find(|(id, node)| node.member && !conf.contains(**id));
-    if let Some((id, _)) = unknown {
+    let unknown = || nodes.iter().filter(|(id, node)| node.member && !conf.contains(**id));
+    if let Some((id, _)) = unknown().find(|(_, node)| !node.worker) {
         return VoterPlan::Change(vec![VoterChange::Learner(*id)]);
+    }
+    // Worker nodes may join by the dozen, and each change takes a tick.
+    let workers: Vec<_> = unknown().map(|(id, _)| VoterChange::Learner(*id)).collect();
+    if !workers.is_empty() {
+        return VoterPlan::Change(workers);
     }
     let voters = desired_voters(me, conf, nodes, replicas, replace_after);
     debug_assert!(voters.len() <= MAX_VOTERS, "planned too many voters: {voters:?}");

@@ -2,6 +2,7 @@ use super::*;
 
 const REPLACE_AFTER: Duration = Duration::from_secs(60);
 const HEALTHY: VoterHealth = VoterHealth {
+    worker: false,
     member: true,
     draining: false,
     live: true,

@@ -96,7 +96,7 @@ impl PlacementTable {
                 if !REPLICA_COUNTS.contains(&count) {
                     return Err(PlacementError::Count(count));
                 }
-                let nodes = members.all().values().filter(|member| !member.draining).count();
+                let nodes = members.storage_nodes().filter(|member| !member.draining).count();
                 if usize::from(count) > self.replicas().max(nodes) {
                     return Err(PlacementError::TooFewNodes { count, nodes });
                 }

@@ -101,6 +101,6 @@ impl ShardProposer {
             };
             (*id, health)
         };
-        members.iter().map(health).collect()
+        members.iter().filter(|(id, _)| !machine.members().is_worker(**id)).map(health).collect()
     }
 }

@@ -135,7 +135,7 @@ impl ShardTable {
         context: ShardChangeContext<'_>,
     ) -> Result<(), NotRemovable> {
         let count = self.held_only_by(node).len();
-        if count == 0 || context.members.all().len() < 2 || !(context.live)(node) {
+        if count == 0 || context.members.storage_nodes().count() < 2 || !(context.live)(node) {
             return Ok(());
         }
         Err(NotRemovable::OnlyReplica { node, count })
@@ -167,12 +167,13 @@ impl ShardTable {
             shard.in_sync.retain(|member| *member != node);
             shard.targets.retain(|member| *member != node);
             let successor = if shard.in_sync.is_empty() {
-                shard.targets.iter().chain(context.members.all().keys()).next().copied()
+                let others = context.members.storage_nodes().map(|member| member.node);
+                shard.targets.iter().copied().chain(others).next()
             } else {
                 let live = shard.in_sync.iter().find(|member| (context.live)(**member));
                 live.or(shard.in_sync.first()).copied()
             };
-            // The last member is never removed.
+            // The last storage node is never removed.
             let Some(successor) = successor else { continue };
             if shard.in_sync.is_empty() {
                 shard.in_sync.push(successor);

@@ -23,7 +23,8 @@ fn render_membership(consensus: &Consensus, out: &mut Exposition) {
     let help = "1 if this node has a session with a majority, and so may start calls";
     out.gauge(HAS_SESSION, help, u8::from(consensus.session_is_live()));
     out.describe(MEMBER_UP, "gauge", "1 if the member has a session, as far as this node knows");
-    for member in consensus.members() {
+    // A worker node that is down needs no operator, so it must not trigger the alert.
+    for member in consensus.members().into_iter().filter(|it| !it.worker || it.session.is_some()) {
         let is_up = u8::from(member.session.is_some());
         out.sample(MEMBER_UP, format_args!("node=\"{}\"", member.node), is_up);
     }

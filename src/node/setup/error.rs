@@ -12,6 +12,10 @@ use crate::stores::StoreCheckError;
 
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
+    #[error("{} belongs to a storage node, which cannot become a worker node; use another directory", .0.display())]
+    StorageNode(PathBuf),
+    #[error("{} is not empty, and no worker node has created it; use another data directory", .0.display())]
+    ForeignWorkerDirectory(PathBuf),
     #[error("{}: {}", .0.display(), .1)]
     File(PathBuf, io::Error),
     #[error(transparent)]

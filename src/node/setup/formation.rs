@@ -24,12 +24,13 @@ use super::error::{SetupError, file_error};
 use super::join::{JoinArguments, MemberAccess, MemberClient, join};
 use super::listen::{NodeBindings, OtherNode};
 use super::waiting::{self, NodeState, Responder, SharedSecret};
+use super::worker::WorkerDirectory;
 
 /// Long enough for a scheduler to place the other nodes and to pull their images.
 const FORMATION_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// A join token is used at once, but the clocks of the nodes may differ.
-const JOIN_TOKEN: TokenRequest = TokenRequest { expires_s: 600, uses: 1 };
+const JOIN_TOKEN: TokenRequest = TokenRequest { expires_s: 600, uses: 1, worker: false };
 
 pub struct Formation<'a> {
     pub node_dir: &'a NodeDirectory,
@@ -67,7 +68,8 @@ pub fn form<C: MemberClient>(
     let (deadline, mut reported) = (Instant::now() + FORMATION_TIMEOUT, String::new());
     loop {
         let states: Vec<_> = nodes.iter().map(|node| waiting::probe(node, &shared)).collect();
-        if should_bootstrap(responder.process, &states) {
+        if !WorkerDirectory::is_one(node_dir.root()) && should_bootstrap(responder.process, &states)
+        {
             report("none of the initial nodes has data; creating a new cluster");
             return create_cluster(node_dir, name, bindings, token);
         }
@@ -135,8 +137,10 @@ fn join_through<C: MemberClient>(
     let client = C::connect(&base, MemberAccess::Admin { ca, token })?;
     // An IP address that is not in the list may have been reassigned from a node that is intact.
     let is_stable = is_listed || matches!(bindings.quic.advertised, HostPort::Name(..));
+    // The cluster finds the predecessor of a worker node itself.
+    let may_replace = is_stable && !WorkerDirectory::is_one(node_dir.root());
     let own = bindings.quic.advertised.to_string();
-    let lost = client.members()?.nodes.into_iter().find(|node| is_stable && node.quic == own);
+    let lost = client.members()?.nodes.into_iter().find(|node| may_replace && node.quic == own);
     let parse = |id: String| id.parse::<NodeId>().map_err(|_| SetupError::InvalidResponse(id));
     let replaces = lost.map(|node| parse(node.node)).transpose()?;
     node_dir.setup_record().create_secret(&node_dir.admin_token(), token)?;

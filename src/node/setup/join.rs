@@ -18,6 +18,7 @@ use super::error::SetupError::{self, InvalidResponse};
 use super::error::file_error;
 use super::listen::NodeBindings;
 use super::new_files::read_if_present;
+use super::worker::WorkerDirectory;
 
 /// How a new node and a member authenticate each other.
 pub enum MemberAccess<'a> {
@@ -71,6 +72,7 @@ pub fn join<C: MemberClient>(
         http: args.bindings.http.advertised.to_string(),
         replaces: args.replaces.map(|node| node.to_string()),
         protocol: Some(faasm_wire::protocol::ProtocolRange::supported()),
+        worker: WorkerDirectory::is_one(node_dir.root()),
     };
     node_dir.save_listen(args.bindings)?;
     Ok(save_membership(node_dir, key, client.join(&request)?)?)

@@ -6,6 +6,7 @@
 //! | `formation`, `waiting` | The unattended choice between the two |
 //! | `listen`, `membership` | The node's addresses, and their changes |
 //! | `directory`, `atomic_file` | The files from which the node restarts |
+//! | `worker` | The directory of a worker node |
 //! | `new_files` | Which existing files a setup may replace |
 
 mod atomic_file;
@@ -18,6 +19,7 @@ mod listen;
 mod membership;
 mod new_files;
 mod waiting;
+mod worker;
 
 pub use self::atomic_file::{write_atomically, write_secret};
 pub use self::create::create_cluster;
@@ -31,3 +33,4 @@ pub use self::listen::{
 pub use self::membership::Membership;
 pub(crate) use self::membership::track_peers;
 pub use self::new_files::SetupRecord;
+pub use self::worker::WorkerDirectory;

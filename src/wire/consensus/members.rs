@@ -157,4 +157,18 @@ pub enum MemberCommand {
         quic: String,
         http: String,
     },
+    /// Like [`Self::Join`], for a node that holds no replica and no vote. Requires protocol version 14.
+    JoinWorker {
+        token: TokenHash,
+        key: KeyHash,
+        quic: String,
+        http: String,
+        /// It must be a worker node too.
+        replaces: Option<NodeId>,
+        now_ms: u64,
+    },
+    /// Removes a worker node, unless it has a session. Requires protocol version 14.
+    ExpireWorker {
+        node: NodeId,
+    },
 }

@@ -9,7 +9,7 @@ use faasm_terminal::progress::Progress;
 use faasm_types::id::NodeId;
 use serde::Serialize;
 
-use super::status;
+use super::{status, workers};
 use crate::exit::{CliError, CliResult};
 use crate::local::layout::ClusterDirectory;
 use crate::local::process::{ProcessIdentity, RunningProcess};
@@ -62,7 +62,9 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> CliResult<()> {
     let _lock = layout.lock()?;
     let ids: Vec<NodeId> = config.nodes.iter().map(|node| NodeId(node.id)).collect();
     let find = |id: &NodeId| ProcessIdentity::read(&layout.pid_file(*id))?.running();
-    let running: Vec<Option<RunningProcess>> = ids.iter().map(find).collect();
+    let mut running: Vec<Option<RunningProcess>> = ids.iter().map(find).collect();
+    // Stopping all nodes together lets the storage nodes wait for the checkpoints of the others.
+    running.extend(workers::surplus(layout, 0));
     let grace = grace_period(layout);
     let seconds = grace.as_secs_f64();
     let progress =
@@ -75,12 +77,20 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> CliResult<()> {
     }
     drop(progress);
     let mut views = Vec::new();
-    for ((id, running), end) in ids.iter().zip(&running).zip(outcomes) {
+    for ((id, running), &end) in ids.iter().zip(&running).zip(&outcomes) {
         if end != NodeStopOutcome::Stuck {
             remove_pid_file(layout, *id)?;
         }
         let pid = running.as_ref().map(|running| running.pid);
         views.push(DownView { node: id.to_string(), pid, end });
+    }
+    for (number, (running, &end)) in (1..).zip(running.iter().zip(&outcomes).skip(ids.len())) {
+        let Some(running) = running else { continue };
+        views.push(DownView {
+            node: workers::LocalWorker::new(layout, number).label(),
+            pid: Some(running.pid),
+            end,
+        });
     }
     let dir = layout.root().display();
     out::report(globals, &views, format!("{}\n\nThe data remains in {dir}.", table(&views)))?;
@@ -95,6 +105,11 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> CliResult<()> {
         return Err(CliError::local(format!("node {} did not exit after SIGKILL", view.node)));
     }
     Ok(())
+}
+
+/// How long a node may take to stop.
+pub fn stop_timeout(layout: &ClusterDirectory) -> Duration {
+    grace_period(layout) + KILL_MARGIN
 }
 
 /// The nodes' grace period. A cluster must be able to stop even if its settings cannot be read.

@@ -3,6 +3,8 @@
 //! | file | responsibility |
 //! |---|---|
 //! | [`create`] | creating a cluster: addresses, CA, cluster file |
+//! | [`workers`] | the worker nodes |
+//! | [`node_process`] | the nodes' command line and logs |
 //! | [`web`] | the addresses of the web listeners |
 //! | [`port_conflict`] | finding the process that occupies a node's address |
 //! | [`open_mode`] | the warning that the cluster needs no token |
@@ -15,12 +17,14 @@ mod damage;
 mod down;
 mod inherited_limits;
 mod next_steps;
+mod node_process;
 mod open_mode;
 mod port_conflict;
 mod status;
 mod survival;
 mod up;
 mod web;
+mod workers;
 
 use clap::{Args, Subcommand};
 

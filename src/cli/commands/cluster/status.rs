@@ -12,6 +12,7 @@ use faasm_types::id::NodeId;
 use faasm_util::plural::{counted, counted_as};
 use serde::Serialize;
 
+use super::workers::{self, LocalWorker};
 use super::{damage, survival};
 use crate::client::ClusterClient;
 use crate::commands::shard_list::format_shards;
@@ -27,7 +28,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How many nodes on other machines are probed at once.
 const MAX_CONCURRENT_PROBES: usize = 32;
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct LocalNodeStatus {
     pub node: String,
     pid: Option<i32>,
@@ -65,6 +66,9 @@ struct StatusView<'a> {
     id: Option<&'a str>,
     data_dir: String,
     nodes: &'a [LocalNodeStatus],
+    /// They do not affect the exit code.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    workers: &'a [LocalNodeStatus],
     /// The other members of a standalone node's cluster.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     other_nodes: &'a [LocalNodeStatus],
@@ -209,18 +213,22 @@ fn print_parts(
     let url = all.iter().find(|node| node.accepting).map(|node| node.url.as_str());
     let client = survival::connect(globals, layout, config, url);
     let damaged = &client.as_ref().ok().and_then(damage::fetch).unwrap_or_default();
+    let inspect = |worker| inspect_worker(layout, config, worker);
+    let local_workers = workers::list(layout)?;
+    let workers = &Vec::from_iter(local_workers.iter().map(inspect));
     let mut view = StatusView {
         name: &config.name,
         id,
         data_dir,
         nodes,
+        workers,
         other_nodes,
         survives: None,
         survives_error: None,
         damaged,
     };
     let mut text =
-        format!("{}{}{}", table(nodes), describe_replicas(all), damage::describe(damaged));
+        format!("{}{}{}", table(nodes, workers), describe_replicas(all), damage::describe(damaged));
     if parts.has_tolerance {
         match client.and_then(|client| survival::fetch(&client)) {
             Ok(tolerance) => {
@@ -277,6 +285,23 @@ pub fn inspect_node(
     }
 }
 
+pub fn inspect_worker(
+    layout: &ClusterDirectory,
+    config: &ClusterConfig,
+    worker: &LocalWorker,
+) -> LocalNodeStatus {
+    let pid = worker.running().map(|process| process.pid);
+    match worker.address() {
+        Some(address) => inspect_node(layout, config, &address, pid),
+        None => LocalNodeStatus {
+            node: worker.label(),
+            pid,
+            up: pid.is_some(),
+            ..LocalNodeStatus::default()
+        },
+    }
+}
+
 /// Requests a node's readiness; `None` if it does not respond or belongs to another cluster.
 fn probe(dir: &ClusterDirectory, config: &ClusterConfig, node: &NodeAddress) -> Option<ReadyView> {
     let base = dir.base_url(node);
@@ -288,10 +313,10 @@ fn probe(dir: &ClusterDirectory, config: &ClusterConfig, node: &NodeAddress) -> 
     client.readiness(&base, PROBE_TIMEOUT)
 }
 
-fn table(nodes: &[LocalNodeStatus]) -> TextTable {
+fn table(nodes: &[LocalNodeStatus], workers: &[LocalNodeStatus]) -> TextTable {
     let mut table =
         TextTable::new(&["NODE", "STATE", "PID", "READY", "LEADER", "HTTP", "QUIC", "WEB"]);
-    for node in nodes {
+    for (index, node) in nodes.iter().chain(workers).enumerate() {
         let state = match (node.removed, node.up) {
             (true, _) => "removed",
             (_, true) => "up",
@@ -299,7 +324,17 @@ fn table(nodes: &[LocalNodeStatus]) -> TextTable {
         };
         let (pid, ready, leader) = (or_dash(node.pid), yes_no(node.ready), yes_no(node.leader));
         let web = or_dash(node.web.as_ref());
-        table.row(&[&node.node, &state, &pid, &ready, &leader, &node.url, &node.quic, &web]);
+        let role = if index < nodes.len() { "" } else { " (worker)" };
+        table.row(&[
+            &format!("{}{role}", node.node),
+            &state,
+            &pid,
+            &ready,
+            &leader,
+            &node.url,
+            &node.quic,
+            &web,
+        ]);
     }
     table
 }
@@ -361,7 +396,7 @@ mod tests {
         .unwrap();
         let nodes = inspect_all(&layout, &config);
         assert!(nodes.iter().all(|node| !node.up && !node.ready && node.pid.is_none()));
-        let text = table(&nodes).to_string();
+        let text = table(&nodes, &[]).to_string();
         assert!(text.contains("n2    down   -    no     no      http://127.0.0.1:"), "{text}");
         let error = run(&GlobalArgs { json: true, ..GlobalArgs::default() }, &layout).unwrap_err();
         assert!(

@@ -1,15 +1,13 @@
 //! `faasm cluster up`.
 
 use std::fs::File;
-use std::io::{Read, Seek, SeekFrom};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use faasm_config::{ClusterConfig, MAX_NODES, NodeOptions, OtlpEndpoint, parse_zone};
-use faasm_embedded::cache::artifact_cache_dir;
 use faasm_node::access;
 use faasm_telemetry::LogFormat;
 use faasm_terminal::progress::Progress;
@@ -17,7 +15,8 @@ use faasm_types::id::NodeId;
 
 use super::create::{self, NewClusterSpec};
 use super::down::{self, remove_pid_file};
-use super::{inherited_limits, open_mode, port_conflict, status, web};
+use super::node_process::{node_command, tail};
+use super::{inherited_limits, open_mode, port_conflict, status, web, workers};
 use crate::exit::{CliError, CliResult, file_error};
 use crate::local::interrupt::InterruptSignal;
 use crate::local::layout::ClusterDirectory;
@@ -32,10 +31,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long nodes get to stop after a failed start.
 const ABORT_GRACE: Duration = Duration::from_secs(5);
-/// The number of log lines shown in an error.
-const TAIL_LINES: usize = 20;
-/// The number of bytes read to find those lines.
-const TAIL_BYTES: u64 = 16 << 10;
 /// A disk with less free space counts as full, because a node writes more than this at startup.
 const MIN_FREE_BYTES: u64 = 1 << 20;
 
@@ -47,6 +42,7 @@ Examples:
   faasm cluster up --nodes 1 --data-dir /tmp/one
   faasm cluster up --config cluster/local.toml
   faasm cluster up --nodes 6 --zones a,b,c
+  faasm cluster up --workers 4
   faasm cluster up --web 8080
 
 Nodes that are already running are not affected; only stopped nodes are started.
@@ -56,6 +52,10 @@ pub struct UpArgs {
     #[arg(long, value_name = "N", conflicts_with = "config",
           value_parser = clap::value_parser!(u16).range(1..=MAX_NODES as i64))]
     nodes: Option<u16>,
+    /// Number of worker nodes, which run calls but hold no data; saved for later starts. Another number
+    /// starts or stops some [default: 0].
+    #[arg(long, value_name = "N")]
+    workers: Option<u8>,
     /// Zones of a new cluster, which are assigned to its nodes in turn [default: none].
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = parse_zone,
           conflicts_with = "config")]
@@ -104,7 +104,17 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> Cl
             "faasm: warning: running nodes keep their current settings until `faasm cluster down`",
         );
     }
-    if before.iter().all(status::LocalNodeStatus::is_settled) {
+    if let Some(count) = args.workers {
+        if config.nodes.len() + usize::from(count) > MAX_NODES {
+            return Err(CliError::usage(format!("a cluster can have at most {MAX_NODES} nodes")));
+        }
+        down::stop(&workers::surplus(layout, count), down::stop_timeout(layout));
+        workers::save_count(layout, count)?;
+    }
+    let is_ready =
+        |worker: &workers::LocalWorker| status::inspect_worker(layout, &config, worker).accepting;
+    let has_workers = args.workers.is_none() && workers::list(layout)?.iter().all(is_ready);
+    if has_workers && before.iter().all(status::LocalNodeStatus::is_settled) {
         if !globals.json {
             out::line("The cluster is already running.\n")?;
         }
@@ -116,6 +126,7 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> Cl
     let mut started = Vec::new();
     let nodes = wait_ready(layout, &config, args.log, &mut started, &interrupt);
     let nodes = nodes.inspect_err(|_| stop_started(layout, started))?;
+    workers::start_missing(layout, &config, args.log, is_ready, &interrupt)?;
     status::print(globals, layout, &config, &nodes)?;
     inherited_limits::warn();
     open_mode::warn(globals, layout, &nodes);
@@ -227,24 +238,14 @@ fn start(
     let failed = |error| CliError::file(&path, &error);
     let log = File::options().create(true).append(true).open(&path).map_err(failed)?;
     let log_offset = log.metadata().map_err(failed)?.len();
-    let binary = std::env::current_exe()
-        .map_err(|error| CliError::local(format!("failed to locate the faasm binary: {error}")))?;
-    let mut command = Command::new(&binary);
-    command.arg("node").arg("--detach").arg("--config").arg(layout.config());
+    let mut command = node_command(layout, format)?;
+    command.arg("--config").arg(layout.config());
     command.arg("--id").arg(id.to_string()).arg("--data-dir").arg(&dir);
-    command.arg("--log").arg(format.to_string());
     if let Some(address) = web {
         command.arg("--web").arg(address.to_string());
     }
-    // A cluster does not need a home directory.
-    if let Ok(cache) = artifact_cache_dir() {
-        command.arg("--artifact-cache").arg(cache);
-    }
-    if create::exists(&layout.options())? {
-        command.arg("--options").arg(layout.options());
-    }
     command.stdin(Stdio::null()).stdout(log.try_clone().map_err(failed)?).stderr(log);
-    let child = command.spawn().map_err(file_error(&binary))?;
+    let child = command.spawn().map_err(file_error(command.get_program().as_ref()))?;
     let process = ProcessIdentity::from_pid(child.id());
     Ok(StartedNode { id, child, process, log_offset })
 }
@@ -353,42 +354,4 @@ fn not_ready_error(
         message.push_str(&format!("\n{id}, last lines of {}:\n{tail}", path.display()));
     }
     CliError::local(message)
-}
-
-/// The last lines that were written to a log after offset `from`.
-fn tail(path: &Path, from: u64) -> String {
-    let read = || -> std::io::Result<Vec<u8>> {
-        let mut file = File::open(path)?;
-        let length = file.metadata()?.len();
-        file.seek(SeekFrom::Start(from.max(length.saturating_sub(TAIL_BYTES))))?;
-        let mut bytes = Vec::new();
-        file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
-        Ok(bytes)
-    };
-    let text = match read() {
-        Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
-        Err(error) => return format!("  ({error})"),
-    };
-    let lines: Vec<String> = text.lines().map(|line| format!("  {line}")).collect();
-    lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_log_tail_starts_at_the_offset() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("node.log");
-        let old = "old\n";
-        let new: String = (1..=30).map(|n| format!("line {n}\n")).collect();
-        std::fs::write(&path, format!("{old}{new}")).unwrap();
-        let text = tail(&path, old.len() as u64);
-        assert_eq!(text.lines().count(), TAIL_LINES);
-        assert!(text.starts_with("  line 11\n") && text.ends_with("  line 30"), "{text}");
-        std::fs::write(&path, "old\n").unwrap();
-        assert_eq!(tail(&path, 4), "");
-        assert!(tail(&dir.path().join("none"), 0).contains("No such file"));
-    }
 }

@@ -3,6 +3,7 @@
 mod allocation;
 pub mod embedded;
 mod temporary;
+mod worker;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -12,7 +13,7 @@ use faasm_config::{
     ClusterConfig, Host, HostPort, LocalAddresses, NodeConfig, NodeOptions, OtlpEndpoint,
     parse_zone,
 };
-use faasm_node::process;
+use faasm_node::process::{self, AfterStop};
 use faasm_node::setup::{
     self, Formation, JoinArguments, ListenAddresses, Membership, NodeDirectory, OtherNode,
 };
@@ -42,15 +43,16 @@ Examples:
   faasm node --config cluster/local.toml --id 1 --data-dir /var/lib/faasm
   faasm node --listen 10.1.0.1 --peer 10.1.0.2 --data-dir /var/lib/faasm
   faasm node --initial-nodes a,b,c --advertise a --token admin.token --data-dir /var/lib/faasm
+  faasm node --worker --join 10.0.0.1:7001 --token join.token --listen 10.0.0.9 --data-dir /tmp/faasm
 
 The first example creates a cluster and writes the admin token to admin.token in the data directory.
 The second joins that cluster with a token from `faasm nodes token`. The third restarts either node.
 The fourth is for clusters whose nodes are all listed in a file. The fifth moves a node to a new
 address; address options that a restart omits keep their values. With the sixth, the nodes a, b and
-c form a cluster unattended.
+c form a cluster unattended. The last adds a worker node.
 
 The log is written to stderr and filtered by FAASM_LOG, for example FAASM_LOG=info,faasm::calls=debug.
-SIGTERM or SIGINT stops the node, giving running calls 10 s to complete. A second signal stops it
+SIGTERM or SIGINT stops the node, giving running calls `calls.shutdown_grace` to complete. A second signal stops it
 immediately.")]
 #[cfg_attr(test, derive(Default))]
 pub struct NodeArgs {
@@ -76,6 +78,10 @@ pub struct NodeArgs {
     /// with --token [default port: that of this node].
     #[arg(long, value_name = "HOST[:PORT]", value_delimiter = ',', conflicts_with_all = ["config", "join"])]
     initial_nodes: Vec<OtherNode>,
+    /// Join as a worker node, which runs calls, actors and jobs, but holds no data and no vote. It can
+    /// be stopped or lost at any time. A token from `faasm nodes token --worker` implies this.
+    #[arg(long, conflicts_with_all = ["config", "bootstrap", "replace", "temporary"])]
+    worker: bool,
     /// QUIC addresses at which to look for other members, if all known ones have changed [default
     /// port: that of this node].
     #[arg(long, value_name = "HOST[:PORT]", value_delimiter = ',')]
@@ -167,7 +173,8 @@ pub fn run(globals: &GlobalArgs, args: &NodeArgs) -> CliResult<()> {
         process::reserve_descriptors();
         return temporary::run(args.web);
     }
-    if args.detach {
+    // A worker node that joins again has detached before.
+    if args.detach && rustix::process::getsid(None) != Ok(rustix::process::getpid()) {
         rustix::process::setsid().map_err(|error| {
             CliError::local(format!("failed to create a process session: {error}"))
         })?;
@@ -179,7 +186,10 @@ pub fn run(globals: &GlobalArgs, args: &NodeArgs) -> CliResult<()> {
     // The directory of a new node exists only now.
     let _lock = if existing.is_some() { existing } else { lock().transpose()?.flatten() };
     faasm_telemetry::init_log(config.node, args.log).map_err(CliError::usage)?;
-    Ok(process::run(config, args.config.is_none())?)
+    match process::run(config, args.config.is_none())? {
+        AfterStop::Exit => Ok(()),
+        AfterStop::Rejoin => Err(worker::restart_process()),
+    }
 }
 
 /// Loads and validates the node's configuration.
@@ -187,6 +197,7 @@ fn config(globals: &GlobalArgs, args: &NodeArgs) -> CliResult<NodeConfig> {
     let data_dir = globals.data_dir.clone().ok_or_else(|| {
         CliError::usage("missing --data-dir, the directory in which the node stores its data")
     })?;
+    let data_dir = worker::directory(globals, args, &data_dir)?.unwrap_or(data_dir);
     let mut options = match &args.options {
         None => NodeOptions::default(),
         Some(file) => NodeOptions::load(file).map_err(CliError::usage)?,
@@ -301,14 +312,8 @@ fn create_membership(
         })?);
     }
     if let Some(member) = &args.join {
-        let from = address::env_var("FAASM_JOIN_TOKEN");
-        let token = globals.token.clone().or(from).ok_or_else(|| {
-            let message =
-                "missing join token; create one with `faasm nodes token` and pass it with --token";
-            CliError::usage(message)
-        })?;
-        let bindings = &addresses.resolve()?;
-        let (token, member) = (&read_join_token(&token)?, &address::base_url(member)?);
+        let token = &join_token(globals)?;
+        let (bindings, member) = (&addresses.resolve()?, &address::base_url(member)?);
         let join = JoinArguments { member, token, replaces: args.replace, bindings };
         return setup::join::<ClusterClient>(node_dir, &join);
     }
@@ -317,6 +322,15 @@ fn create_membership(
          --join ADDR --token TOKEN, or use a cluster file with --config and --id",
         node_dir.root().display()
     )))
+}
+
+fn join_token(globals: &GlobalArgs) -> CliResult<String> {
+    let given = globals.token.clone().or_else(|| address::env_var("FAASM_JOIN_TOKEN"));
+    read_join_token(&given.ok_or_else(|| {
+        CliError::usage(
+            "missing join token; create one with `faasm nodes token` and pass it with --token",
+        )
+    })?)
 }
 
 /// Accepts a join token, or the path of a file that contains one.

@@ -67,6 +67,7 @@ serving while the number changes. 5 replicas need five nodes.")]
 Examples:
   faasm nodes token
   faasm nodes token --uses 5 --expires 1h
+  faasm nodes token --worker --uses 10000 --expires 90d
   faasm nodes token --list
   faasm nodes token --revoke 0123456789ab")]
     Token {
@@ -76,6 +77,9 @@ Examples:
         /// Number of nodes that can join with the token.
         #[arg(long, value_name = "N", default_value_t = 1)]
         uses: u32,
+        /// Admit only worker nodes, which hold no data.
+        #[arg(long)]
+        worker: bool,
         /// List the valid tokens by name instead.
         #[arg(long, conflicts_with = "revoke")]
         list: bool,
@@ -133,7 +137,9 @@ pub fn run(globals: &GlobalArgs, args: &NodesArgs) -> CliResult<()> {
         Some(NodesCommand::Replicas { count: Some(count) }) => replicas::set(globals, *count),
         Some(NodesCommand::Token { revoke: Some(name), .. }) => token::revoke(globals, name),
         Some(NodesCommand::Token { list: true, .. }) => token::list(globals),
-        Some(NodesCommand::Token { expires, uses, .. }) => token::create(globals, *expires, *uses),
+        Some(NodesCommand::Token { expires, uses, worker, .. }) => {
+            token::create(globals, *expires, *uses, *worker)
+        }
         Some(NodesCommand::Drain { node, timeout }) => change::drain(globals, *node, *timeout),
         Some(NodesCommand::Undrain { node }) => change::undrain(globals, *node),
         Some(NodesCommand::Remove { node, timeout, force }) => {
@@ -174,6 +180,7 @@ fn table(view: &NodesView) -> TextTable {
     for node in &view.nodes {
         let role = match (node.leader, node.voter, node.draining) {
             (_, _, true) => "draining",
+            _ if node.worker => "worker",
             (true, _, _) => "leader",
             (false, true, _) => "voter",
             (false, false, _) => "follower",
@@ -204,6 +211,7 @@ mod tests {
             voter: true,
             leader: false,
             draining: false,
+            worker: false,
             zone: None,
             nearly_full: false,
             session: None,

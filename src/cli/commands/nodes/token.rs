@@ -10,8 +10,8 @@ use crate::exit::CliResult;
 use crate::out::table::TextTable;
 use crate::{GlobalArgs, out};
 
-pub fn create(globals: &GlobalArgs, expires: Duration, uses: u32) -> CliResult<()> {
-    let request = TokenRequest { expires_s: expires.as_secs(), uses };
+pub fn create(globals: &GlobalArgs, expires: Duration, uses: u32, worker: bool) -> CliResult<()> {
+    let request = TokenRequest { expires_s: expires.as_secs(), uses, worker };
     let view = ClusterClient::find(globals)?.create_join_token(&request)?;
     out::report(globals, &view, &view.token)
 }
