@@ -18,6 +18,7 @@ mod fortran;
 mod hybrid;
 mod io;
 mod output;
+mod queue;
 mod sharing;
 mod spawn;
 

@@ -107,11 +107,12 @@ fn fill(ranks: u32, per_node: Option<u32>, mut hosts: Vec<(NodeId, u32)>) -> Opt
     let mut left = ranks;
     while left > 0 {
         let wanted = per_node.map_or(left, |ranks| ranks.min(left));
-        let smallest_sufficient = hosts.partition_point(|(_, capacity)| *capacity < wanted);
-        let (node, capacity) = match hosts.get(smallest_sufficient) {
-            Some(_) => hosts.remove(smallest_sufficient),
-            None => hosts.pop().filter(|(_, capacity)| per_node.is_none() && *capacity > 0)?,
-        };
+        let (_, largest) = *hosts.last()?;
+        if largest == 0 || (per_node.is_some() && largest < wanted) {
+            return None;
+        }
+        let chosen = hosts.partition_point(|(_, capacity)| *capacity < wanted.min(largest));
+        let (node, capacity) = hosts.remove(chosen);
         let count = capacity.min(wanted);
         nodes.extend(std::iter::repeat_n(node, count as usize));
         left -= count;
@@ -139,7 +140,7 @@ fn needs_of(group: &RankGroup, per_rank: RankResources) -> RankResources {
     RankResources { memory: declared.memory.max(group.memory), ..declared }
 }
 
-/// Places the largest group first, on its home or else on the node that it fills best.
+/// Places each group on its home, or else on the node that it fills best.
 fn allocate_groups(
     groups: &[RankGroup],
     per_rank: RankResources,
@@ -159,7 +160,8 @@ fn place_groups<K: Ord>(
 ) -> Option<JobAllocation> {
     let mut hosts: Vec<_> = hosts.into_iter().map(|host| (host, 0_u32)).collect();
     let mut order: Vec<_> = groups.iter().enumerate().collect();
-    order.sort_by_key(|(_, group)| Reverse((group.ranks, group.memory)));
+    let has_home = |group: &RankGroup| hosts.iter().any(|(host, _)| host.node == group.home);
+    order.sort_by_cached_key(|(_, group)| Reverse((has_home(group), group.ranks, group.memory)));
     let mut nodes = BTreeMap::new();
     let mut claims = NodeResources::new();
     for (index, group) in order {
