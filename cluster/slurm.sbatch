@@ -13,6 +13,7 @@
 #   FAASM_PORT     the TCP and UDP port of each node (default: derived from the job id)
 #   FAASM_SCRATCH  a node-local directory for the data (default: $TMPDIR or /tmp)
 #   FAASM_OPTIONS  a file with node settings, on a shared file system
+#   FAASM_STORAGE  how many machines store data; the others run worker nodes (default: all)
 #
 #SBATCH --job-name=faasm
 #SBATCH --ntasks-per-node=1
@@ -38,6 +39,8 @@ for host in $(scontrol show hostnames "$SLURM_JOB_NODELIST"); do
     [[ $(scontrol --oneliner show node "$host") =~ NodeAddr=([^ ]+) ]] || fail "Slurm has no address for $host"
     addresses+=("${BASH_REMATCH[1]}")
 done
+storage=${FAASM_STORAGE:-${#addresses[@]}}
+[[ $storage =~ ^[1-9][0-9]*$ ]] || fail "FAASM_STORAGE must be a positive number"
 urls=$(printf "https://%s:$port," "${addresses[@]}")
 
 # The token is passed in a file, because other users can read command lines.
@@ -47,9 +50,11 @@ echo "faasm_$(od -An -N32 -tx1 /dev/urandom | tr -d ' \n')" >"$run/admin.token"
 rm -f "$run/ca.pem" "$run/env"
 unset FAASM_CLUSTER FAASM_TOKEN FAASM_CA FAASM_DATA_DIR
 
-# Runs on each node. Its arguments are the binary, the run directory, the port and all addresses.
+# Runs on each node. Its arguments are the binary, the run directory, the port, the number of storage nodes and all
+# addresses.
 run_node() {
-    local faasm=$1 run=$2 port=$3 addresses=("${@:4}") data node status IFS=,
+    local faasm=$1 run=$2 port=$3 storage=$4 addresses=("${@:5}") data node status role='' IFS=,
+    if [ "$SLURM_NODEID" -ge "$storage" ]; then role=--worker; fi
     # Slurm enforces the allocation only if the site has configured cgroups. Its sizes are in MiB.
     local memory=${SLURM_MEM_PER_NODE:-$((${SLURM_MEM_PER_CPU:-0} * ${SLURM_CPUS_ON_NODE:-0}))}
     # 0 means all memory. Less than a node's minimum is the placeholder of a site that does not track memory.
@@ -57,7 +62,8 @@ run_node() {
     data=$(mktemp -d "${FAASM_SCRATCH:-${TMPDIR:-/tmp}}/faasm-XXXXXX") || return
     # Slurm signals the node too. This shell must outlive it in order to delete the data.
     trap : TERM
-    "$faasm" node --data-dir "$data" --token "$run/admin.token" --initial-nodes "${addresses[*]:0:3}" \
+    "$faasm" node --data-dir "$data" --token "$run/admin.token" ${role:+"$role"} \
+        --initial-nodes "${addresses[*]:0:storage < 3 ? storage : 3}" \
         --advertise "${addresses[SLURM_NODEID]}" --http "0.0.0.0:$port" --quic "0.0.0.0:$port" \
         ${SLURM_CPUS_ON_NODE:+"--allocated-cores=$SLURM_CPUS_ON_NODE"} ${memory:+"--allocated-memory=${memory}MiB"} \
         ${FAASM_OPTIONS:+"--options=$FAASM_OPTIONS"} &
@@ -73,7 +79,7 @@ run_node() {
 
 srun --nodes="${#addresses[@]}" --ntasks="${#addresses[@]}" --ntasks-per-node=1 --whole --overlap --cpu-bind=none \
     --no-kill --wait=0 --kill-on-bad-exit=0 --input=none --output="$run/%N.log" \
-    bash -c "$(declare -f run_node); run_node \"\$@\"" faasm "$faasm" "$run" "$port" "${addresses[@]}" &
+    bash -c "$(declare -f run_node); run_node \"\$@\"" faasm "$faasm" "$run" "$port" "$storage" "${addresses[@]}" &
 step=$!
 
 stop() {

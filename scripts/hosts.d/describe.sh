@@ -97,22 +97,38 @@ issue_certificate() {
 
 # stage_node NODE DIR: what a host needs to become that node, but for the binary.
 stage_node() {
-    mkdir -p "$2/scripts/hosts.d" "$2/cluster" "$2/certs"
-    cp "$repo/scripts/lib.sh" "$repo/scripts/provision" "$2/scripts/"
-    cp "$repo"/scripts/hosts.d/{remote,raise-sysctl} "$2/scripts/hosts.d/"
-    cp "$repo"/cluster/{node.service,sysctl.conf} "$data_dir/cluster.toml" "$2/cluster/"
+    stage_common_files "$2"
+    mkdir -p "$2/certs"
     cp "$data_dir/n$1/certs/"*.pem "$2/certs/"
-    # For clients on that host: what the node has in certs is from the day it was made.
-    cp "$data_dir/ca/ca.pem" "$2/ca.pem"
     node_arguments "$1" >"$2/arguments"
 }
 
-# count_ready NODES: prints how many of the nodes n1 to nNODES have a session, given `faasm nodes --json` on stdin.
-# Nodes that have joined later do not count.
+# stage_worker DIR ADDRESS MEMBER...: the same for a worker node, which joins through one of the members.
+stage_worker() {
+    local stage=$1 address=$2 member members=''
+    shift 2
+    for member in "$@"; do members+=,$(http_of "$member"); done
+    stage_common_files "$stage"
+    install -m 0600 "$data_dir/admin.token" "$stage/cluster/admin.token"
+    echo "--worker --initial-nodes ${members#,} --listen $address --token TOKEN" >"$stage/arguments"
+}
+
+stage_common_files() {
+    mkdir -p "$1/scripts/hosts.d" "$1/cluster"
+    cp "$repo/scripts/lib.sh" "$repo/scripts/provision" "$1/scripts/"
+    cp "$repo"/scripts/hosts.d/{remote,raise-sysctl} "$1/scripts/hosts.d/"
+    cp "$repo"/cluster/{node.service,sysctl.conf} "$data_dir/cluster.toml" "$1/cluster/"
+    # For clients on that host: what the node has in certs is from the day it was made.
+    cp "$data_dir/ca/ca.pem" "$1/ca.pem"
+}
+
+# count_ready NODES [WORKERS]: prints how many of the nodes n1 to nNODES have a session, plus up to WORKERS worker
+# nodes, given `faasm nodes --json` on stdin. Storage nodes that have joined later do not count.
 count_ready() {
-    awk -F '"' -v nodes="$1" '
+    awk -F '"' -v nodes="$1" -v workers="${2:-0}" '
         $2 == "node" { id = substr($4, 2) + 0 }
-        $2 == "session" && $4 != "" && id <= nodes + 0 { ready++ }
+        $2 == "worker" { is_worker = $3 ~ /true/ }
+        $2 == "session" && $4 != "" && (is_worker ? workers-- > 0 : id <= nodes + 0) { ready++ }
         END { print ready + 0 }'
 }
 

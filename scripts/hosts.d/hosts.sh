@@ -8,13 +8,15 @@ source "$repo/scripts/hosts.d/hosts-file.sh"
 # A new cluster is ready within seconds; this is for slow networks and busy machines.
 ready_seconds=60
 
-file='' data_dir='' binary='' ours='' web='' options_file=''
+file='' data_dir='' binary='' ours='' web='' options_file='' workers_file=''
+# The hosts up to this one are storage nodes, and the others are worker nodes.
+storage_count=0
 
 parse_options() {
     while [ $# -gt 0 ]; do
         case $1 in --*=*) set -- "${1%%=*}" "${1#*=}" "${@:2}" ;; esac
         case $1 in
-        --hosts | --data-dir | --binary | --web | --options | --wait | --zones)
+        --hosts | --data-dir | --binary | --web | --options | --wait | --zones | --worker-hosts)
             [ -n "${2:-}" ] || fail "$1 needs a value; see --help"
             case $1 in
             --hosts) file=$2 ;;
@@ -23,6 +25,7 @@ parse_options() {
             --web) web=$2 ;;
             --options) options_file=$2 ;;
             --wait) ready_seconds=$2 ;;
+            --worker-hosts) workers_file=$2 ;;
             --zones)
                 [[ ,$2 =~ ^(,[A-Za-z0-9_-][A-Za-z0-9._-]{0,63})+$ ]] || fail "--zones needs names such as a,b,c"
                 IFS=, read -ra zones <<<"$2"
@@ -46,8 +49,21 @@ parse_options() {
     [[ $ready_seconds =~ ^[1-9][0-9]{0,5}$ ]] || fail "--wait needs a number of seconds from 1 to 999999"
     [ -f "$file" ] || fail "$file does not exist; for the format, see cluster/hosts.example"
     [ -z "$options_file" ] || [ -f "$options_file" ] || fail "settings file $options_file does not exist"
+    [ -z "$workers_file" ] || [ -f "$workers_file" ] || fail "$workers_file does not exist"
     local name=${file##*/}
     : "${data_dir:=${XDG_DATA_HOME:-$HOME/.local/share}/faasm-hosts/${name%.*}}"
+}
+
+# Reads the hosts of the storage nodes, and then those of the worker nodes, which an earlier run may have saved.
+read_all_hosts() {
+    read_hosts
+    storage_count=$((${#destinations[@]} - 1))
+    local workers=${workers_file:-$data_dir/worker-hosts}
+    if [ -f "$workers" ]; then file=$workers read_hosts; fi
+}
+
+is_worker() {
+    [ "$1" -gt "$storage_count" ]
 }
 
 # The address of the web listener on the host with this address.
@@ -95,7 +111,10 @@ hosts_up() {
         binary=${CARGO_TARGET_DIR:-$repo/target}/release/faasm
     fi
     [ -x "$binary" ] || fail "$binary is not an executable file"
-    describe_cluster hosts "${addresses[@]:1}"
+    describe_cluster hosts "${addresses[@]:1:storage_count}"
+    if [ -n "$workers_file" ] && ! cmp -s "$workers_file" "$data_dir/worker-hosts"; then
+        install -m 0644 "$workers_file" "$data_dir/worker-hosts"
+    fi
     case $web in
     '') ;;
     none) rm -f "$data_dir/web-port" ;;
@@ -120,7 +139,7 @@ hosts_up() {
     if ask_cluster upgrade wait --timeout 1s >/dev/null 2>&1; then is_rolling=yes; fi
     for node in $(nodes); do
         remote "$node" start </dev/null || fail "n$node failed to start on ${destinations[node]}; see the errors above"
-        [ $is_rolling = no ] || ask_cluster upgrade wait >/dev/null ||
+        [ $is_rolling = no ] || is_worker "$node" || ask_cluster upgrade wait >/dev/null ||
             fail "the cluster did not settle after n$node started, so the remaining nodes were not restarted"
     done
     wait_until_ready
@@ -148,8 +167,12 @@ binary_with_progress() {
 install_files() {
     local node=$1 stage arguments place=${places[$1]}
     stage=$(mktemp -d)
-    stage_node "$node" "$stage"
-    arguments=$(node_arguments "$node")
+    if is_worker "$node"; then
+        stage_worker "$stage" "${addresses[node]}" "${addresses[@]:1:storage_count}"
+    else
+        stage_node "$node" "$stage"
+    fi
+    arguments=$(cat "$stage/arguments")
     if [ -f "$data_dir/web-port" ]; then arguments+=" --web $(web_of "${addresses[node]}")"; fi
     if [ -f "$data_dir/options.toml" ]; then
         cp "$data_dir/options.toml" "$stage/cluster/"
@@ -191,7 +214,7 @@ wait_until_ready() {
     while [ "$ready" != "$wanted" ]; do
         ask_cluster nodes --json >"$shown" 2>"$shown.errors" || true
         before=$ready
-        ready=$(count_ready "$wanted" <"$shown")
+        ready=$(count_ready "$storage_count" "$((wanted - storage_count))" <"$shown")
         [ "$ready" = "$before" ] || echo "$ready of $wanted nodes are ready" >&2
         if [ "$ready" != "$wanted" ] && [ $SECONDS -gt $until ]; then
             cat "$shown.errors" >&2
@@ -216,7 +239,8 @@ wait_until_ready() {
 hosts_down() {
     local node failed=0
     find_places
-    for node in $(nodes); do
+    # Worker nodes need the others in order to hand over their jobs and actors.
+    for node in $(seq $((storage_count + 1)) $((${#destinations[@]} - 1))) $(seq "$storage_count"); do
         remote "$node" stop </dev/null || failed=1
     done
     [ $failed = 0 ] || fail "failed to stop some nodes; see the errors above"

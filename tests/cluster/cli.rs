@@ -10,6 +10,7 @@ mod stop_points;
 mod terminal;
 mod typed;
 mod versions;
+mod workers;
 
 use std::io::Write;
 use std::process::{Command, Output, Stdio};

@@ -93,10 +93,14 @@ class Engine:
         chroot = ["/usr/sbin/chroot", f"--userspec={self.config['User']}", "--groups=", str(self.root)]
         return ["setpriv", "--no-new-privs", "env", "-i", *env, *chroot, *command]
 
+    def next_address(self) -> str:
+        return f"10.88.0.{self.starts + 2}"
+
     def start(self, spec: Spec) -> None:
         """Starts a container at an address that none has had before."""
+        address = self.next_address()
         self.starts += 1
-        namespace, address = f"c{self.starts}", f"10.88.0.{self.starts + 1}"
+        namespace = f"c{self.starts}"
         run("ip", "netns", "add", namespace)
         run("ip", "link", "add", namespace, "type", "veth", "peer", "name", "eth0", "netns", namespace)
         run("ip", "link", "set", namespace, "master", "bridge0", "up")

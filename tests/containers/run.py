@@ -17,6 +17,7 @@ import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import yaml
 from engine import Engine, Spec
@@ -168,9 +169,8 @@ def kubernetes(engine: Engine) -> None:
     files[f"{mounts['backup-key']}/backup.key"] = f"faasm-backup-key-{secrets.token_hex(32)}\n"
     scratch = [mounts[volume["name"]] for volume in pod["volumes"] if "emptyDir" in volume]
 
-    def spec(index: int) -> Spec:
-        name = f"{stateful_set['metadata']['name']}-{index}"
-        fields = {"metadata.name": name, "metadata.namespace": "team"}
+    def spec_of(container: dict[str, Any], name: str, host: str, address: str = "") -> Spec:
+        fields = {"metadata.name": name, "metadata.namespace": "team", "status.podIP": address}
         env: dict[str, str] = {}
 
         def expand(text: str) -> str:
@@ -183,8 +183,11 @@ def kubernetes(engine: Engine) -> None:
                 env[variable["name"]] = fields[field["fieldPath"]]
             else:
                 env[variable["name"]] = TOKEN
-        host = f"{name}.{stateful_set['spec']['serviceName']}.team.svc"
         return Spec(name, host, [expand(arg) for arg in container["args"]], env, files, scratch)
+
+    def spec(index: int) -> Spec:
+        name = f"{stateful_set['metadata']['name']}-{index}"
+        return spec_of(container, name, f"{name}.{stateful_set['spec']['serviceName']}.team.svc")
 
     def probe(name: str, kind: str) -> bool:
         request = container[kind]["httpGet"]
@@ -207,6 +210,16 @@ def kubernetes(engine: Engine) -> None:
 
     specs = [spec(index) for index in range(stateful_set["spec"]["replicas"])]
     exercise(engine, specs, is_healthy)
+
+    workers = yaml.safe_load((ROOT / "cluster/kubernetes-workers.yaml").read_text())["spec"]["template"]["spec"]
+    (worker,) = workers["containers"]
+    assert worker["image"] == engine.image
+    engine.start(spec_of(worker, "worker", "worker", engine.next_address()))
+    wait_until("the worker node is ready", lambda: is_healthy("worker"))
+    nodes = json.loads(faasm(engine, specs[0].name, "nodes --json") or "")["nodes"]
+    assert [node["worker"] for node in nodes] == [False, False, False, True]
+    assert engine.stop("worker") == 0
+
     recovery = yaml.safe_load((ROOT / "cluster/kubernetes-recover.yaml").read_text())["spec"]
     (recover,) = recovery["containers"]
     assert (recover["image"], recovery["securityContext"]) == (engine.image, pod["securityContext"])

@@ -294,6 +294,29 @@ fn a_cluster_is_installed_started_kept_and_stopped_over_ssh() {
 }
 
 #[test]
+fn worker_hosts_join_over_ssh_and_stop_with_the_cluster() {
+    if !possible(ssh::missing()) {
+        return;
+    }
+    let hosts = Hosts::bare(2);
+    let ssh = Ssh::on(&hosts);
+    let lines = fs::read_to_string(&ssh.file).expect("the hosts");
+    let (storage, worker) = lines.trim_end().rsplit_once('\n').expect("two hosts");
+    let workers = ssh.file.with_extension("workers");
+    fs::write(&ssh.file, storage).and_then(|()| fs::write(&workers, worker)).expect("written");
+    let binary = env!("CARGO_BIN_EXE_faasm");
+    let up = ssh.script("up", &["--binary", binary, "--worker-hosts", workers.to_str().unwrap()]);
+    let shown = text(&up);
+    let is_worker = |line: &str| line.contains(" worker ") && line.contains("10.77.0.2:7101");
+    assert!(up.status.success() && shown.lines().any(is_worker), "{shown}");
+
+    let pid = ssh.pid(2);
+    assert!(ssh.script("down", &[]).status.success());
+    assert!(!Path::new(&format!("/proc/{pid}/exe")).exists());
+    assert!(ssh.up().lines().any(is_worker), "a later run should keep the list");
+}
+
+#[test]
 fn an_invalid_hosts_file_is_reported_with_the_location() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("hosts");

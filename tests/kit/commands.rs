@@ -32,7 +32,7 @@ pub fn succeeds(command: &mut Command) -> String {
 pub fn reaper(dir: &Path) -> Child {
     const SCRIPT: &str = r#"
         cat > /dev/null
-        for file in "$0"/n*/node.pid; do
+        for file in "$0"/[nw]*/node.pid; do
             [ -e "$file" ] || continue
             read -r pid _ < "$file" || continue
             while grep -qs -F "$0/" "/proc/$pid/cmdline"; do kill -9 "$pid"; sleep 0.01; done

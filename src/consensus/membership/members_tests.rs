@@ -168,3 +168,41 @@ fn the_last_node_cannot_be_removed() {
     assert!(matches!(members.apply(remove), CommandResponse::Rejected(_)));
     assert_eq!(members.apply(MemberCommand::Remove { node: NodeId(7) }), CommandResponse::NotFound);
 }
+
+#[test]
+fn a_worker_node_never_stands_in_for_a_storage_node() {
+    let mut members = bootstrapped(1);
+    let token = token(&mut members, 9);
+    let mut join_worker = |n: u8, replaces: Option<u64>| {
+        let ClusterMember { quic, http, .. } = member(n.into());
+        let replaces = replaces.map(NodeId);
+        members.apply(MemberCommand::JoinWorker {
+            token,
+            key: key(n),
+            quic,
+            http,
+            replaces,
+            now_ms: 1,
+        })
+    };
+    assert!(matches!(join_worker(2, Some(1)), CommandResponse::Rejected(_)));
+    assert_eq!(join_worker(2, None), CommandResponse::Joined(NodeId(2)));
+    assert_eq!(join_worker(2, None), CommandResponse::Joined(NodeId(2)));
+    assert_eq!(join_worker(3, Some(2)), CommandResponse::Joined(NodeId(3)));
+    assert_eq!(members.workers(), &BTreeSet::from([NodeId(3)]));
+
+    let storage = NodeId(1);
+    assert!(matches!(
+        members.apply(MemberCommand::Remove { node: storage }),
+        CommandResponse::Rejected(_)
+    ));
+    assert_eq!(
+        members.apply(MemberCommand::ExpireWorker { node: storage }),
+        CommandResponse::NotFound
+    );
+    assert_eq!(
+        members.apply(MemberCommand::ExpireWorker { node: NodeId(3) }),
+        CommandResponse::Done
+    );
+    assert!(members.workers().is_empty() && members.was_removed(NodeId(3)));
+}

@@ -278,3 +278,13 @@ fn a_lost_voter_is_replaced_from_its_own_zone_or_else_from_any() {
     down(&mut nodes, 3, 60);
     assert_eq!(settled_voters(&nodes, 3), ids(&[1, 2, 4, 6, 7]));
 }
+
+#[test]
+fn worker_nodes_become_learners_together_and_never_vote() {
+    let mut nodes = all_healthy(6);
+    (4..=6).for_each(|id| set(&mut nodes, id, |node| node.worker = true));
+    let learners = ids(&[4, 5, 6]).into_iter().map(VoterChange::Learner).collect();
+    assert_eq!(plan(1, &conf(&[1, 2, 3], &[]), &nodes), VoterPlan::Change(learners));
+    down(&mut nodes, 3, 3600);
+    assert_eq!(plan(1, &conf(&[1, 2, 3], &[4, 5, 6]), &nodes), VoterPlan::NoChange);
+}

@@ -18,6 +18,7 @@ mod lifecycle;
 mod lockers;
 mod operator;
 mod setup;
+mod workers;
 mod world;
 
 use faasm_harness::{

@@ -102,6 +102,8 @@ pub struct ConsensusSimWorld {
     pub removed: BTreeSet<NodeId>,
     /// The number of joins requested.
     pub joins: u8,
+    /// The number of packets that each node has sent.
+    pub sent: BTreeMap<NodeId, u64>,
     pub setup: ConsensusSimSetup,
     snapshot_after: u64,
     start_time: Instant,
@@ -126,6 +128,7 @@ impl ConsensusSimWorld {
             now: 0,
             removed: BTreeSet::new(),
             joins: 0,
+            sent: BTreeMap::new(),
             setup,
             snapshot_after,
             start_time: Instant::now(),
@@ -521,6 +524,7 @@ impl ConsensusSimWorld {
             RaftPacket::Other(ConsensusMessage::Renew(renewal)) => renewal.number,
             RaftPacket::Other(_) => 0,
         };
+        *self.sent.entry(from).or_default() += 1;
         (self.now, from.0, to.0, size).hash(&mut self.digest);
         for at in self.network.arrivals(from, to, self.now, &mut self.rng) {
             self.schedule(at, ConsensusSimEvent::Arrive(from, to, packet.clone()));

@@ -29,10 +29,13 @@ impl Drop for Client {
 
 impl Client {
     pub fn start(cluster: &Processes, node: usize, args: &[&str]) -> Self {
+        Self::spawn(cluster.command(&[&["--cluster", cluster.base(node)], args].concat()))
+    }
+
+    pub fn spawn(mut command: Command) -> Self {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("input"), vec![b'z'; LAZY_BYTES]).unwrap();
         let file = |name| File::create(dir.path().join(name)).unwrap();
-        let mut command = cluster.command(&[&["--cluster", cluster.base(node)], args].concat());
         command.current_dir(&dir).stdin(Stdio::piped()).stdout(file(".out")).stderr(file(".err"));
         Self { child: command.spawn().unwrap(), dir }
     }
