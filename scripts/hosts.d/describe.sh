@@ -127,9 +127,12 @@ stage_common_files() {
 count_ready() {
     awk -F '"' -v nodes="$1" -v workers="${2:-0}" '
         $2 == "node" { id = substr($4, 2) + 0 }
-        $2 == "worker" { is_worker = $3 ~ /true/ }
-        $2 == "session" && $4 != "" && (is_worker ? workers-- > 0 : id <= nodes + 0) { ready++ }
-        END { print ready + 0 }'
+        $2 == "worker" && $3 ~ /true/ { is_worker[id] = 1 }
+        $2 == "session" && $4 != "" { is_up[id] = 1 }
+        END {
+            for (id in is_up) if (id in is_worker ? workers-- > 0 : id + 0 <= nodes + 0) ready++
+            print ready + 0
+        }'
 }
 
 # say_how FROM ADDRESS [COMMAND…]: how the cluster is used, from there, through any node or the one

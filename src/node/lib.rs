@@ -34,7 +34,6 @@
 //! | [`Monitor`] | spans that the collector does not accept are dropped | 3rd: exports queued spans |
 //! | gateway | a failed request gets status 500 | 1st: disables keep-alive; 2nd: stops accepting, closes connections |
 //!
-//! [`Consensus`]: faasm_consensus::Consensus
 //! [`Blobs`]: faasm_blobs::Blobs
 //! [`Objects`]: faasm_objects::Objects
 //! [`Functions`]: faasm_instance::Functions
@@ -76,6 +75,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use faasm_config::NodeConfig;
+use faasm_consensus::Consensus;
 use faasm_consensus::protocol::marker;
 use faasm_gateway::{ClientTls, GatewayServer, GatewaySetup};
 use faasm_handles::NodeHandles;
@@ -221,7 +221,6 @@ impl Node {
         let precompiler = precompile::run(handles.consensus.clone(), handles.functions.clone());
         let placement = config.options.placement.clone();
         let placement = placement_report::run(handles.clone(), placement, dir.join(STATE_DIR));
-        let session = handles.consensus.clone();
         let state = handles.state.clone();
         let label_runtime = control.clone();
         let labels = async move {
@@ -232,7 +231,7 @@ impl Node {
         };
         let background_tasks = vec![
             control.spawn(labels).abort_handle(),
-            control.spawn(timekeeper.run(move || session.session_is_live())).abort_handle(),
+            control.spawn(keep_time(timekeeper, handles.consensus.clone())).abort_handle(),
             control.spawn(version).abort_handle(),
             control.spawn(placement).abort_handle(),
             control.spawn(certs).abort_handle(),
@@ -330,6 +329,12 @@ impl Node {
 /// Whether a node has been started with this data directory.
 pub fn has_started(dir: &std::path::Path) -> bool {
     faasm_consensus::membership::identity::has_identity(dir)
+}
+
+/// Worker nodes have no say, because many of them may come from one image or host with a wrong clock.
+async fn keep_time(timekeeper: Timekeeper, consensus: Consensus) {
+    let may_vote = |node| !consensus.membership().is_worker(node);
+    timekeeper.run(|| consensus.session_is_live(), may_vote).await;
 }
 
 /// Periodically deletes the values that no file tree refers to.

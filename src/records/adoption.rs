@@ -129,7 +129,7 @@ async fn adopt(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
     let may_retry =
         prior_attempts <= stored_spec.retries && (has_checkpoints || stored_spec.is_retryable());
     let admitted = if was_lost && !may_retry {
-        let remedy = match has_checkpoints {
+        let remedy = match has_checkpoints || is_queued {
             true => "the job has no retries left, so start it again with more --retries",
             false => "set --retries with `faasm config` to retry such calls",
         };

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use faasm_calls::accounts::{AdmissionGuard, CallPermit};
 use faasm_calls::completion::{CallOutcome, CallPayload};
-use faasm_calls::role::JobInterruption;
+use faasm_calls::role::{JobCall, JobInterruption};
 use faasm_instance::TerminationReason;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::Attempt;
@@ -140,6 +140,11 @@ async fn record_outcome(
     let job_attempt = spec.role.job().map_or(0, |job| job.record().attempt);
     let prior_attempts = outcome.attempt.max(Attempt(job_attempt)).tries();
     let (max_retries, settings) = (spec.entry.options.retries, &spec.entry.settings);
+    // The call tree abandons a waiting job like a running one, for example when the session lapses.
+    let is_waiting = |job: &Arc<dyn JobCall>| {
+        job.queued_time_limit().is_some() && job.launch_deadline().is_none()
+    };
+    outcome.never_started |= spec.role.job().is_some_and(is_waiting);
     let interruption = spec.role.job().and_then(|job| job.interruption());
     let next = match spec.role.target() {
         _ if interruption.is_some() => Some(ScheduledRetry { delay_ms: 0, prior_attempts }),

@@ -169,6 +169,9 @@ impl StoredSpec {
         let is_explicit = self.explicit_policy.unwrap_or_else(|| {
             node.consensus.function(&key).is_some_and(|entry| entry.options.policy != self.policy)
         });
+        let mut job = self.ranks;
+        // This launcher's default does not apply to a job that was submitted to start at once.
+        job.iter_mut().for_each(|job| _ = job.queue.enabled.get_or_insert(false));
         Ok(InvokeRequest {
             key,
             input,
@@ -180,7 +183,7 @@ impl StoredSpec {
             idempotency: None,
             trace: u128::from_str_radix(&self.trace, 16).unwrap_or(0),
             caller_span: self.caller_span,
-            job: self.ranks,
+            job,
             actor: self.actor,
         })
     }

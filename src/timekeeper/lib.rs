@@ -35,6 +35,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use faasm_net::{ClockStatus, Net};
+use faasm_types::id::NodeId;
 use faasm_util::{boot_clock, clock};
 use futures_util::future::join_all;
 use tokio::task::JoinHandle;
@@ -92,8 +93,12 @@ impl Timekeeper {
     }
 
     /// Runs on the control runtime until the future is dropped. `has_quorum` tells whether this node
-    /// is part of a working cluster.
-    pub async fn run(mut self, has_quorum: impl Fn() -> bool) {
+    /// is part of a working cluster. Only the peers that satisfy `may_vote` are asked.
+    pub async fn run(
+        mut self,
+        has_quorum: impl Fn() -> bool,
+        may_vote: impl Fn(NodeId) -> bool + Sync,
+    ) {
         let mut peers = self.net.peers();
         let mut surveyed_at = Instant::now();
         loop {
@@ -108,7 +113,7 @@ impl Timekeeper {
                 None => Duration::ZERO,
             };
             if have_peers_changed || surveyed_at.elapsed() >= interval {
-                let peers = ask_peers(&self.net).await;
+                let peers = ask_peers(&self.net, &may_vote).await;
                 surveyed_at = Instant::now();
                 self.estimate.on_reading(read_clocks());
                 self.estimate.on_survey(&ClockSurvey { peers, has_quorum: has_quorum() });
@@ -165,22 +170,23 @@ impl Timekeeper {
     }
 }
 
-async fn ask_peers(net: &Net) -> Vec<PeerAnswer> {
+async fn ask_peers(net: &Net, may_vote: &impl Fn(NodeId) -> bool) -> Vec<PeerAnswer> {
     let peers = net.peers().borrow().clone();
-    let answers = peers.iter().map(|(node, status)| async move {
-        if status.up.is_none() {
-            return PeerAnswer::Down;
-        }
-        match net.peer_clock(*node).await {
-            Ok(Some(report)) => PeerAnswer::Report(report),
-            Ok(None) => PeerAnswer::OldRelease,
-            Err(error) => {
-                tracing::debug!(%node, %error, "failed to read a peer's clock");
-                PeerAnswer::Silent
+    let answers =
+        peers.iter().filter(|(node, _)| may_vote(**node)).map(|(node, status)| async move {
+            if status.up.is_none() {
+                return PeerAnswer::Down;
             }
-        }
-    });
-    join_all(answers).await
+            match net.peer_clock(*node).await {
+                Ok(Some(report)) => PeerAnswer::Report(report),
+                Ok(None) => PeerAnswer::OldRelease,
+                Err(error) => {
+                    tracing::debug!(%node, %error, "failed to read a peer's clock");
+                    PeerAnswer::Silent
+                }
+            }
+        });
+    join_all(Vec::from_iter(answers)).await
 }
 
 fn read_clocks() -> ClockReading {

@@ -61,10 +61,15 @@ struct QueuePlan {
     free: NodeResources,
     releases: Vec<Release>,
     head: Option<HeadReservation>,
+    is_complete: bool,
 }
 
-/// Returns a decision for each of the first [`PLANNED_JOBS`] jobs.
-pub fn plan(reports: &BTreeMap<NodeId, QueueReport>) -> HashMap<CallId, QueueDecision> {
+/// Returns a decision for each of the first [`PLANNED_JOBS`] jobs, not counting those that are too large.
+/// `is_complete` is false if a node that is up has not reported.
+pub fn plan(
+    reports: &BTreeMap<NodeId, QueueReport>,
+    is_complete: bool,
+) -> HashMap<CallId, QueueDecision> {
     let hosts = || reports.iter().filter(|(_, report)| report.accepting);
     let releases = hosts().flat_map(|(node, report)| {
         let claims = report.claims.iter();
@@ -75,9 +80,19 @@ pub fn plan(reports: &BTreeMap<NodeId, QueueReport>) -> HashMap<CallId, QueueDec
         free: hosts().map(|(node, report)| (*node, report.free)).collect(),
         releases: releases.collect(),
         head: None,
+        is_complete,
     };
-    let jobs = in_order_of_priority(reports).into_iter().take(PLANNED_JOBS);
-    jobs.map(|job| (job.submission.job, plan.decide(job))).collect()
+    let mut decisions = HashMap::new();
+    let mut planned = 0;
+    for job in in_order_of_priority(reports) {
+        let decision = plan.decide(job);
+        planned += usize::from(decision != QueueDecision::Wait(QueueWait::TooLarge));
+        decisions.insert(job.submission.job, decision);
+        if planned == PLANNED_JOBS {
+            break;
+        }
+    }
+    decisions
 }
 
 /// Omits a job that has claims, because it has started since its launcher's report.
@@ -109,7 +124,10 @@ pub fn by_turns<T>(mut jobs: Vec<T>, submission: impl Fn(&T) -> &JobSubmission) 
 
 impl QueuePlan {
     fn decide(&mut self, job: &WaitingJob) -> QueueDecision {
-        let Some(fit) = JobFit::new(job, &self.totals) else {
+        // The missing node may have the cores that the job's ranks would otherwise share for its whole run.
+        let fit =
+            JobFit::new(job, &self.totals).filter(|fit| self.is_complete || !fit.is_exclusive());
+        let Some(fit) = fit else {
             return QueueDecision::Wait(QueueWait::TooLarge);
         };
         let Some(mut allocation) = fit.within(&self.free) else {
@@ -133,7 +151,7 @@ impl QueuePlan {
         QueueDecision::Start(allocation)
     }
 
-    /// Returns `None` if calls that are not jobs hold what the job needs. Nobody knows when they end.
+    /// Returns `None` if only calls that are not jobs hold what the job needs. Nobody knows when they end.
     fn reserve(&mut self, job: &WaitingJob, fit: &JobFit<'_>) -> Option<HeadReservation> {
         self.releases.sort_by_key(|release| release.after_ms);
         let mut held = NodeResources::new();
@@ -145,8 +163,11 @@ impl QueuePlan {
         for Release { after_ms, node, resources } in &self.releases {
             let remaining = held[node].saturating_sub(*resources);
             held.insert(*node, remaining);
-            // Jobs outside the queue may have claimed more than the node has.
-            let free = (spare[node] + *resources).min(self.totals[node].saturating_sub(remaining));
+            // Jobs outside the queue may have claimed more than the node has. Its caches count as free only
+            // once it is idle.
+            let unclaimed = self.totals[node].saturating_sub(remaining);
+            let is_idle = remaining == RankResources::default();
+            let free = if is_idle { unclaimed } else { unclaimed.min(spare[node] + *resources) };
             spare.insert(*node, free);
             if let Some(allocation) = fit.within(&spare) {
                 subtract(&mut spare, &allocation);

@@ -43,6 +43,10 @@ impl<'a> JobFit<'a> {
         Some(Self { job, exclusive: Some(allocate_whole_nodes(job, totals)?) })
     }
 
+    pub fn is_exclusive(&self) -> bool {
+        self.exclusive.is_some()
+    }
+
     pub fn within(&self, free: &NodeResources) -> Option<JobAllocation> {
         let Some(exclusive) = &self.exclusive else {
             return allocate(self.job, self.job.per_rank, free);

@@ -37,7 +37,10 @@ impl Jobs {
             let departure = self.departure();
             let decisions = match departure {
                 Some(Departure::Shutdown) => HashMap::new(),
-                Some(Departure::Drain) | None => backfill::plan(&reports),
+                Some(Departure::Drain) | None => {
+                    let sessions = self.calls.node.consensus.sessions();
+                    backfill::plan(&reports, sessions.keys().all(|node| reports.contains_key(node)))
+                }
             };
             scheduler.set_job_demand(self.wait_list.publish(decisions, departure.is_some()));
             tokio::time::sleep(PAUSE_PER_NODE * reports.len() as u32).await;

@@ -77,7 +77,7 @@ impl SimulatedCluster {
     fn round(&mut self) -> Vec<QueueWait> {
         let reports: BTreeMap<_, _> =
             (1..=self.nodes).map(|id| (NodeId(id), self.report(NodeId(id)))).collect();
-        let mut decisions = plan(&reports);
+        let mut decisions = plan(&reports, true);
         let mut reasons = Vec::new();
         for job in std::mem::take(&mut self.waiting) {
             match decisions
@@ -175,6 +175,38 @@ fn a_job_that_can_never_fit_blocks_no_other() {
     let mut cluster = SimulatedCluster::new(2, 4, GIB);
     let huge = WaitingJob { per_rank: RankResources { memory: GIB, ..ONE_CORE }, ..job(1, 3) };
     assert_eq!(cluster.submit([huge, job(2, 8)]), [QueueWait::TooLarge]);
+}
+
+#[test]
+fn hundreds_of_jobs_that_can_never_fit_block_no_other() {
+    let mut cluster = SimulatedCluster::new(1, 4, GIB);
+    let too_wide = |number| WaitingJob { layout: RankLayout::PerNode(1), ..job(number, 2) };
+    cluster.submit((0..300).map(too_wide).chain([job(300, 1)]));
+    assert_eq!(cluster.nodes_of(300), [1]);
+}
+
+#[test]
+fn ranks_do_not_share_cores_because_a_node_is_slow_to_report() {
+    let mut cluster = SimulatedCluster::new(1, 4, GIB);
+    cluster.waiting.push(job(1, 8));
+    let reports = BTreeMap::from([(NodeId(1), cluster.report(NodeId(1)))]);
+    assert_eq!(plan(&reports, false)[&CallId(1)], QueueDecision::Wait(QueueWait::TooLarge));
+}
+
+#[test]
+fn a_job_that_needs_the_memory_of_the_caches_is_not_starved() {
+    let mut cluster = SimulatedCluster::new(1, 4, 8 * GIB);
+    cluster.submit([job(1, 1)]);
+    cluster.waiting = vec![
+        WaitingJob { per_rank: RankResources { memory: 8 * GIB, ..ONE_CORE }, ..job(2, 1) },
+        job(3, 1),
+    ];
+    cluster.waiting[1].per_rank.memory = GIB;
+    cluster.now_ms = HOUR;
+    let mut report = cluster.report(NodeId(1));
+    report.free.memory -= GIB;
+    let decisions = plan(&BTreeMap::from([(NodeId(1), report)]), true);
+    assert_eq!(decisions[&CallId(3)], QueueDecision::Wait(QueueWait::Behind(CallId(2))));
 }
 
 #[test]

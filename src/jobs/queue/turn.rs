@@ -25,6 +25,9 @@ use crate::{GangReservation, JobRun, RankGroups, RankMapping};
 /// for [`STAND_ASIDE`], because the plans keep its cores free meanwhile.
 const MAX_REJECTIONS: u32 = 4;
 const STAND_ASIDE: Duration = Duration::from_secs(2);
+/// After a restart, nodes adopt the waiting jobs in any order. None starts for this long, so that the older ones
+/// are back by then.
+const ADOPTION_TIME: Duration = Duration::from_secs(5);
 
 impl JobRun {
     /// Waits for the job's turn, and starts its time limit. Fails if another launcher takes over.
@@ -36,22 +39,23 @@ impl JobRun {
         groups: Option<RankGroups<'_>>,
     ) -> Result<GangReservation<'_>, CallError> {
         let job = self.waiting_job(spec, terms, groups);
-        loop {
-            let Some(reservation) = self.wait_for_claims(spec, &job, groups).await? else {
-                self.set_status("waiting for instance permits, which other calls hold");
-                tokio::time::sleep(STAND_ASIDE).await;
-                continue;
-            };
-            // The row counts this attempt only now, so that the loss of a waiting job uses no retry.
-            let granted_at = clock::now();
-            if !spec.record_retry(Attempt(attempt.0 + 1)).await {
-                return Err(TerminationReason::SessionLapsed.error());
+        let reservation = loop {
+            if let Some(reservation) = self.wait_for_claims(spec, &job, groups).await? {
+                break reservation;
             }
-            if clock::now() < granted_at + RESERVATION_TTL / 2 {
-                self.launch_deadline.get_or_init(|| clock::now() + terms.time_limit);
-                return Ok(reservation);
-            }
+            self.set_status("waiting for instance permits, which other calls hold");
+            tokio::time::sleep(STAND_ASIDE).await;
+        };
+        // The row counts this attempt only now, so that the loss of a waiting job uses no retry.
+        let granted_at = clock::now();
+        let is_recorded = spec.record_retry(Attempt(attempt.0 + 1)).await;
+        if !is_recorded || clock::now() > granted_at + RESERVATION_TTL / 2 {
+            // The reservation may have expired. Leaving also resets the row's count.
+            self.leave_queue();
+            return Err(TerminationReason::SessionLapsed.error());
         }
+        self.launch_deadline.get_or_init(|| clock::now() + terms.time_limit);
+        Ok(reservation)
     }
 
     /// Returns `None` if nodes keep rejecting what the plans have chosen.
@@ -61,13 +65,20 @@ impl JobRun {
         job: &WaitingJob,
         groups: Option<RankGroups<'_>>,
     ) -> Result<Option<GangReservation<'_>>, CallError> {
-        // A job with checkpoints moves by its own rules.
-        let is_movable =
-            spec.tree.fencing_token > 0 && self.checkpoints.is_none() && self.spec.is_adoptable();
+        // A job with checkpoints moves by its own rules, and one that has run must count its attempts.
+        let is_movable = spec.tree.fencing_token > 0
+            && self.checkpoints.is_none()
+            && self.spec.is_adoptable()
+            && self.launch_deadline.get().is_none();
         let (mut entry, is_first) = self.jobs.wait_list.join(job.clone(), is_movable);
         if is_first {
             self.jobs.calls.node.spawn(self.jobs.clone().run_queue_rounds());
         }
+        let not_before = if spec.tree.fencing_token > 1 {
+            *self.jobs.wait_list.first_adoption.get_or_init(clock::now) + ADOPTION_TIME
+        } else {
+            clock::now()
+        };
         let mut rejections = 0;
         while rejections < MAX_REJECTIONS {
             let order = entry.orders.borrow_and_update().clone();
@@ -78,6 +89,9 @@ impl JobRun {
                 }
                 QueueOrder::Decided(QueueDecision::Wait(wait)) => {
                     self.set_status(describe(wait, job))
+                }
+                QueueOrder::Decided(QueueDecision::Start(_)) if clock::now() < not_before => {
+                    self.set_status("waiting for other jobs to return to the queue");
                 }
                 QueueOrder::Decided(QueueDecision::Start(allocation)) => {
                     let nodes = nodes_of_ranks(&allocation, job, groups);

@@ -1,9 +1,12 @@
 //! The jobs of this launcher that wait for cores and memory, and the latest decision about each.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::OnceLock;
+use std::time::Instant;
 
 use faasm_scheduler::{UnmetDemand, WaitReason};
 use faasm_types::id::CallId;
+use faasm_util::clock;
 use faasm_wire::jobs::queue::WaitingJob;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -23,6 +26,8 @@ pub struct WaitList {
     state: Mutex<WaitListState>,
     /// Notified when a round may start further jobs.
     pub changed: Notify,
+    /// When the first job from an earlier launcher has joined.
+    pub first_adoption: OnceLock<Instant>,
 }
 
 #[derive(Default)]
@@ -37,6 +42,12 @@ struct ListedJob {
     job: WaitingJob,
     is_movable: bool,
     orders: watch::Sender<QueueOrder>,
+}
+
+impl ListedJob {
+    fn is_too_large(&self) -> bool {
+        *self.orders.borrow() == QueueOrder::Decided(QueueDecision::Wait(QueueWait::TooLarge))
+    }
 }
 
 /// A job's entry in the list. Removed when dropped.
@@ -73,11 +84,24 @@ impl WaitList {
         state.has_rounds
     }
 
-    /// The jobs that a plan may consider.
+    /// The jobs that a plan may consider. Those that were too large must not crowd out the others, so they
+    /// are counted separately, and the later ones take turns.
     pub fn front(&self) -> Vec<WaitingJob> {
         let state = self.state.lock();
-        let jobs = state.jobs.values().map(|listed| &listed.job).collect();
-        by_turns(jobs, |job| &job.submission).into_iter().take(PLANNED_JOBS).cloned().collect()
+        let all = by_turns(state.jobs.values().collect(), |listed| &listed.job.submission);
+        let (too_large, others): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|it| it.is_too_large());
+        let mut batches = too_large.chunks(PLANNED_JOBS);
+        let first = batches.next().unwrap_or_default();
+        let turn = (clock::now_ms() / 1000) as usize % batches.len().max(1);
+        let later = batches.nth(turn).unwrap_or_default();
+        others
+            .iter()
+            .take(PLANNED_JOBS)
+            .chain(first)
+            .chain(later)
+            .map(|it| it.job.clone())
+            .collect()
     }
 
     /// Passes a plan to the jobs, and returns what those that still wait need: cores, and memory.
@@ -87,9 +111,12 @@ impl WaitList {
         is_leaving: bool,
     ) -> [UnmetDemand; 2] {
         let mut demand = [WaitReason::Cores, WaitReason::Memory].map(UnmetDemand::none);
-        for ListedJob { job, is_movable, orders } in self.state.lock().jobs.values() {
+        for listed in self.state.lock().jobs.values() {
+            let ListedJob { job, is_movable, orders } = listed;
+            let undecided =
+                if listed.is_too_large() { QueueWait::TooLarge } else { QueueWait::Backlog };
             let decision = decisions.remove(&job.submission.job);
-            let order = match decision.unwrap_or(QueueDecision::Wait(QueueWait::Backlog)) {
+            let order = match decision.unwrap_or(QueueDecision::Wait(undecided)) {
                 _ if is_leaving && *is_movable => QueueOrder::Move,
                 decision => QueueOrder::Decided(decision),
             };

@@ -116,34 +116,36 @@ fn the_setting_queues_all_jobs_but_those_that_oversubscribe() {
 }
 
 #[test]
-fn a_thousand_waiting_jobs_survive_a_restart_and_a_crash() {
+fn a_thousand_waiting_jobs_survive_an_outage_a_restart_and_a_crash() {
     const JOBS: usize = 1_000;
-    let cluster =
-        &Processes::with_options(3, &format!("{TWO_CORES}[calls]\nshutdown_grace = \"3s\"\n"));
+    let cluster = &Processes::up(3);
     cluster.run_ok(&["upload", "alice/occupy", guest("mpi/occupy").to_str().unwrap()]);
-    let submit = |query: &str| cluster.submit(1, "occupy", &format!("queue&{query}"), b"");
-    // The first job takes all cores again after each restart.
-    let blocker = submit(&format!("mpi=6&retries=5&checkpoint&arg={FOREVER}"));
-    cluster.running(1, &blocker);
-    let calls: Vec<_> = (0..JOBS).map(|_| submit("mpi=1&arg=0")).collect();
+    let submit =
+        |_| cluster.submit(1, "occupy", "mpi=4&ranks_per_node=1&cores_per_rank=0.25&arg=0", b"");
+    let calls: Vec<_> = (0..JOBS).map(submit).collect();
+    wait_for_reason(cluster, &calls[0], "waiting for more nodes");
+    // The launcher's lease lapses, but its session may survive.
+    let frozen = [2, 3].map(|node| cluster.freeze(node));
+    wait_for("the quorum is lost", LIMIT, || cluster.ready(1).filter(|(_, view)| !view.accepting));
+    drop(frozen);
+    cluster.run_ok(&["upgrade", "wait"]);
     cluster.run_ok(&["cluster", "down"]);
     cluster.restart();
     (1..=3).for_each(|node| cluster.kill(node));
-    cluster.restart();
-    cluster.run_ok(&["cancel", &blocker]);
+    cluster.run_ok(&["cluster", "up", "--workers", "1"]);
     calls.iter().for_each(|call| drop(finished(cluster, call)));
     let live: CallsView = serde_json::from_str(&cluster.run_ok(&["ps", "--json"])).unwrap();
     assert_eq!(live.calls, []);
 }
 
 #[test]
-fn a_queued_job_that_has_started_uses_a_retry_when_its_launcher_is_lost() {
+fn a_queued_job_fails_with_its_launcher_once_it_has_started_and_the_others_keep_their_order() {
     let cluster = &Processes::with_options(1, TWO_CORES);
     let started = detach(cluster, "-n 2 --queue", &[FOREVER]);
     cluster.running(1, &started);
-    let waiting = detach(cluster, "-n 2 --queue", &["0"]);
+    let waiting: Vec<_> = (0..6).map(|_| detach(cluster, "-n 2 --queue", &["0"])).collect();
     cluster.kill(1);
     cluster.restart();
     assert_eq!(cluster.record(1, &started, "60s").error.unwrap().code, "FAASM_EHOSTLOST");
-    finished(cluster, &waiting);
+    assert!(waiting.iter().map(|call| finished(cluster, call).times.started_us).is_sorted());
 }

@@ -33,7 +33,13 @@ pub fn directory(
             "{dir} belongs to a worker node, which cannot become a storage node; use another directory"
         )));
     }
-    if !can_join && (worker.was_removed() || NodeDirectory::new(worker.root()).load()?.is_none()) {
+    let is_member = !worker.was_removed() && NodeDirectory::new(worker.root()).load()?.is_some();
+    if can_join && !is_member && !args.worker && !has_worker_token {
+        return Err(CliError::usage(format!(
+            "{dir} was set up for a worker node; add --worker, or use another directory for a storage node"
+        )));
+    }
+    if !can_join && !is_member {
         return Err(CliError::usage(format!(
             "the worker node in {dir} is not a member of the cluster, which removes worker nodes that \
              are down; start it with --join and a token, or with --initial-nodes"
