@@ -72,6 +72,7 @@ const SLEEPERS: &[&str] = &[
     // Simulates the preemption of a sender in tests.
     "src/net/link/reordering.rs",
     "src/cli/commands/mpirun/attach.rs",
+    "src/cli/commands/mpirun/queue.rs",
     "src/cli/commands/mpirun/stdin.rs",
     "src/cli/commands/mpirun/stdin_replay.rs",
     "src/cli/commands/mpirun/lazy_upload.rs",

@@ -151,7 +151,11 @@ impl JobLauncher {
     }
 
     pub async fn wait_for_abort_in_queue(&self) -> CallError {
-        queued_abort_error(&self.run, wait_for_abort(&self.live.control).await)
+        let error = queued_abort_error(&self.run, wait_for_abort(&self.live.control).await);
+        if self.run.queue_terms.is_some() {
+            self.run.set_status("");
+        }
+        error
     }
 
     /// Runs the ranks of one attempt until all have terminated.

@@ -65,7 +65,7 @@ use pending::{PendingJobs, PendingLimits};
 use plan::HostCapacity;
 pub use plan::{CheckpointOptions, HostSpec, InvalidJobSpec, JobSpec, RankMapping};
 pub use queue::QueueOptions;
-use queue::{ClaimLedger, NodeUsage, ONE_CORE, QueueTerms, WaitList};
+use queue::{ClaimTable, NodeUsage, ONE_CORE, QueueTerms, WaitList};
 use ranks::LocalRank;
 use requests::{LauncherClient, PendingRequests};
 use reservations::Reservations;
@@ -87,7 +87,7 @@ pub struct Jobs {
     immediate: Arc<PendingJobs>,
     queued: Arc<PendingJobs>,
     wait_list: WaitList,
-    claims: Arc<ClaimLedger>,
+    claims: Arc<ClaimTable>,
     launched: Mutex<HashMap<CallId, Arc<JobRun>>>,
     reservations: Mutex<Reservations>,
     requests: Mutex<PendingRequests>,

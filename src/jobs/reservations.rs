@@ -14,7 +14,7 @@ use faasm_wire::jobs::ReserveRanks;
 use faasm_wire::jobs::queue::ClaimRanks;
 use faasm_wire::mpi::MAX_RANKS;
 
-use crate::{ClaimLedger, NodeUsage};
+use crate::{ClaimTable, NodeUsage};
 
 pub const RESERVATION_TTL: Duration = Duration::from_secs(10);
 const MAX_RESERVATIONS: usize = 1024;
@@ -63,14 +63,14 @@ impl Reservations {
         calls: &Calls,
         key: ReservationKey,
         request: &ClaimRanks,
-        (ledger, usage): (&Arc<ClaimLedger>, &NodeUsage),
+        (table, usage): (&Arc<ClaimTable>, &NodeUsage),
     ) -> CallReply {
         let reply = self.reserve(calls, key, &request.permits);
         if reply != CallReply::Done || request.permits.ranks == 0 {
             return reply;
         }
         let (_, permits) = self.by_key.get_mut(&key).expect("the permits were just reserved");
-        match ledger.claim(key.1, request, usage) {
+        match table.claim(key.1, request, usage) {
             Ok(claims) => {
                 permits.iter_mut().zip(claims).for_each(|(permit, claim)| permit.hold(claim));
                 reply

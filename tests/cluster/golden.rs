@@ -73,6 +73,7 @@ const CODECS: &[(&str, Codec)] = &codecs![
     wire::net::links::LinkRequest,
     wire::net::links::StripeHead,
     wire::calls::load::LoadReport,
+    wire::jobs::queue::QueueReport,
     wire::calls::load::SchedulerMessage,
     wire::monitor::MonitorRequest,
     wire::monitor::NamedResources,

@@ -18,7 +18,7 @@ mod lifecycle;
 mod lockers;
 mod operator;
 mod setup;
-mod workers;
+mod worker_tests;
 mod world;
 
 use faasm_harness::{

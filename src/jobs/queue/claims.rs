@@ -20,7 +20,7 @@ use super::options::ONE_CORE;
 type ClaimKey = (CallId, u64);
 
 #[derive(Default)]
-pub struct ClaimLedger {
+pub struct ClaimTable {
     claims: Mutex<BTreeMap<ClaimKey, JobClaim>>,
 }
 
@@ -33,7 +33,7 @@ struct JobClaim {
 
 /// The share of one rank. Released when dropped.
 pub struct RankClaim {
-    ledger: Arc<ClaimLedger>,
+    table: Arc<ClaimTable>,
     key: ClaimKey,
 }
 
@@ -64,7 +64,7 @@ impl NodeUsage {
     }
 }
 
-impl ClaimLedger {
+impl ClaimTable {
     /// Describes the node and its claims, but no waiting jobs.
     pub fn report(&self, usage: &NodeUsage) -> QueueReport {
         let mut report = QueueReport { total: usage.total, ..QueueReport::default() };
@@ -118,13 +118,13 @@ impl ClaimLedger {
             ends_at: clock::now() + Duration::from_millis(*time_limit_ms).min(MAX_JOB_DEADLINE),
         });
         claim.ranks += permits.ranks;
-        Ok((0..permits.ranks).map(|_| RankClaim { ledger: self.clone(), key }).collect())
+        Ok((0..permits.ranks).map(|_| RankClaim { table: self.clone(), key }).collect())
     }
 }
 
 impl Drop for RankClaim {
     fn drop(&mut self) {
-        let mut claims = self.ledger.claims.lock();
+        let mut claims = self.table.claims.lock();
         let claim = claims.get_mut(&self.key).expect("a claim lasts as long as its ranks");
         claim.ranks -= 1;
         if claim.ranks == 0 {

@@ -25,7 +25,7 @@ mod tests;
 mod turn;
 mod wait_list;
 
-pub(crate) use claims::{ClaimLedger, NodeUsage};
+pub(crate) use claims::{ClaimTable, NodeUsage};
 pub use options::QueueOptions;
 pub(crate) use options::{ONE_CORE, QueueTerms};
 pub(crate) use wait_list::WaitList;

@@ -200,7 +200,16 @@ fn describe(wait: QueueWait, job: &WaitingJob) -> String {
                 memory => format!(" of {} each", format_size(memory)),
             };
             let ranks = counted(job.ranks, "rank");
-            format!("waiting for more nodes; {ranks}{size} do not fit on the available ones")
+            if job.hosts.is_empty() {
+                return format!(
+                    "waiting for more nodes; {ranks}{size} would not fit on the available ones"
+                );
+            }
+            let hosts =
+                Vec::from_iter(job.hosts.iter().map(|host| host.node.to_string())).join(",");
+            format!(
+                "waiting for its hosts {hosts}, which are down, removed, or too small for {ranks}{size}"
+            )
         }
     }
 }

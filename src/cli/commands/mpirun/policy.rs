@@ -50,7 +50,7 @@ pub struct RankPlacementArgs {
     /// File that lists one node per line: n2, n2:4 or n2 slots=4.
     #[arg(long, alias = "machinefile", value_name = "FILE")]
     pub hostfile: Option<PathBuf>,
-    /// Allow more ranks than the hosts have slots, and start at once even if the cluster queues jobs.
+    /// Allow more ranks than the hosts have slots, and ignore the setting calls.queue_jobs.
     #[arg(long, overrides_with = "oversubscribe")]
     oversubscribe: bool,
     /// Fail if the ranks need more cores than the nodes have.

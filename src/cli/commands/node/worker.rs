@@ -21,6 +21,11 @@ pub fn directory(
     // A missing token is reported when it is needed.
     let has_worker_token =
         args.join.is_some() && join_token(globals).is_ok_and(|it| is_worker_token(&it));
+    if has_worker_token && args.replace.is_some() {
+        return Err(CliError::usage(
+            "--replace needs an ordinary join token, not one for worker nodes",
+        ));
+    }
     let worker = match WorkerDirectory::find(data_dir) {
         Some(worker) => worker,
         None if !args.worker && !has_worker_token => return Ok(None),
