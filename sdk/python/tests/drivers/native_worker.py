@@ -14,6 +14,8 @@ from faasm import _session
 
 def serve():
     _session.INSIDE = True
+    # The built-in module of the runtime, without any host calls.
+    sys.modules["_faasm"] = types.ModuleType("_faasm")
     from faasm._tasks import worker
 
     replies = os.fdopen(os.dup(1), "wb")
