@@ -26,7 +26,7 @@ pub enum MembershipError {
     TokenLifetime(u64),
     #[error("no such node or join token")]
     NotFound,
-    #[error("cannot drain node {0}: no other storage node is up and accepting calls")]
+    #[error("cannot drain node {0}: no other node that stores data is up and accepting calls")]
     LastActiveNode(NodeId),
     #[error("worker nodes cannot join during an upgrade; run `faasm upgrade finalize`")]
     NotFinalized,
