@@ -154,7 +154,7 @@ def checkpoints(trial: Trial) -> None:
     expect_output(trial, call, b"ok")
 
 
-@feature("checkpoint_anywhere", "timeout=3d", language="c")
+@feature("checkpoint_anywhere", "timeout=3d", "queue", language="c")
 def job_option(trial: Trial, variant: str) -> None:
     call = trial.cluster.json("POST", f"{FUNCTIONS}/{JOB}&async&{variant}")["call"]
     expect_output(trial, call, b"ok")

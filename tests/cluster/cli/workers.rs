@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use faasm::api::calls::{NodeView, NodesView};
-use faasm_testkit::guests::guest_bytes;
+use faasm::wire::protocol::PROTOCOL_0_4;
+use faasm_testkit::guests::{guest, guest_bytes};
 use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::wait_for;
 use rustix::process::{Pid, Signal, kill_process};
@@ -148,7 +149,7 @@ fn a_worker_that_was_removed_while_absent_joins_again_under_a_new_id() {
 
     // An admin's removal is final, and the only storage node has to stay.
     let (_, error) = cluster.try_run(1, &["nodes", "drain", "n1"]).unwrap_err();
-    assert!(error.contains("no other storage node"), "{error}");
+    assert!(error.contains("no other node that stores data"), "{error}");
     let (_, pid) = workers(cluster)[0];
     cluster.run_ok(&["nodes", "remove", "n4"]);
     let executable = format!("/proc/{}/exe", pid.as_raw_nonzero());
@@ -174,4 +175,20 @@ fn a_token_for_workers_admits_a_worker_in_place_of_a_dead_one_at_its_address() {
     drop(first);
     let _second = start(&member.http);
     wait_for_members(cluster, &["n1", "n3"]);
+}
+
+#[test]
+fn worker_nodes_and_the_queue_require_a_finalized_upgrade() {
+    let old = vec![("FAASM_TEST_PROTOCOL", format!("{PROTOCOL_0_4}-{PROTOCOL_0_4}").into())];
+    let cluster = &Processes::with_environment(1, "[calls]\nqueue_jobs = true\n", old);
+    let program = guest("mpi/occupy");
+    let program = program.to_str().unwrap();
+    for command in
+        [&["nodes", "token", "--worker"][..], &["mpirun", "-n", "1", "--queue", program, "0"]]
+    {
+        let (_, error) = cluster.try_run(1, command).unwrap_err();
+        assert!(error.contains("faasm upgrade finalize"), "{error}");
+    }
+    // The setting has no effect yet.
+    cluster.run_ok(&["mpirun", "-n", "1", program, "0"]);
 }
