@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use faasm::api::calls::{NodeView, NodesView};
 use faasm::wire::protocol::PROTOCOL_0_4;
-use faasm_testkit::guests::{guest, guest_bytes};
+use faasm_testkit::guests::guest_bytes;
 use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::wait_for;
 use rustix::process::{Pid, Signal, kill_process};
@@ -181,8 +181,8 @@ fn a_token_for_workers_admits_a_worker_in_place_of_a_dead_one_at_its_address() {
 fn worker_nodes_and_the_queue_require_a_finalized_upgrade() {
     let old = vec![("FAASM_TEST_PROTOCOL", format!("{PROTOCOL_0_4}-{PROTOCOL_0_4}").into())];
     let cluster = &Processes::with_environment(1, "[calls]\nqueue_jobs = true\n", old);
-    let program = guest("mpi/occupy");
-    let program = program.to_str().unwrap();
+    cluster.must_upload(1, "sleep", "");
+    let program = "alice/sleep";
     for command in
         [&["nodes", "token", "--worker"][..], &["mpirun", "-n", "1", "--queue", program, "0"]]
     {
