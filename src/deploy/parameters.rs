@@ -224,7 +224,7 @@ mod tests {
             ("memory=5GiB", "64KiB to 4GiB"),
             ("memory=1", "64KiB to 4GiB"),
             ("memory=big", "KiB, MiB or GiB"),
-            ("run_time=0ms", "1ms to 24h"),
+            ("run_time=0ms", "1ms to 8760h"),
             ("run_time=5", "ms, s, m or h"),
             ("output=2GiB", "0B to 1GiB"),
             ("instances=0", "1 to 100000"),

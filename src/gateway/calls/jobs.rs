@@ -270,7 +270,7 @@ mod tests {
             "queue",
             "mpi=2&queue=false&memory_per_rank=1MiB",
             "mpi=2&ranks_per_node=0",
-            "mpi=2&cores_per_rank=0",
+            "mpi=2&cores_per_rank=-1",
             "mpi=2&checkpoint_every=0s",
             "mpi=2&timeout=366d",
             "timeout=25h",

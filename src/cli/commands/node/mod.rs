@@ -43,7 +43,7 @@ Examples:
   faasm node --config cluster/local.toml --id 1 --data-dir /var/lib/faasm
   faasm node --listen 10.1.0.1 --peer 10.1.0.2 --data-dir /var/lib/faasm
   faasm node --initial-nodes a,b,c --advertise a --token admin.token --data-dir /var/lib/faasm
-  faasm node --worker --join 10.0.0.1:7001 --token join.token --listen 10.0.0.9 --data-dir /tmp/faasm
+  faasm node --worker --join 10.0.0.1:7001 --token join.token --listen 10.0.0.9 --data-dir D
 
 The first example creates a cluster and writes the admin token to admin.token in the data directory.
 The second joins that cluster with a token from `faasm nodes token`. The third restarts either node.
