@@ -89,9 +89,11 @@ class UnreadErrors(unittest.TestCase):
         self.assertNotIn("base 10: 'read", done.stderr)
 
     def test_a_dropped_one_is_printed_at_once_and_many_are_counted(self):
-        driver = start(self, f"{PRELUDE}\n            [call.remote(int, 'x') and None for _ in range(30)]; input()")
+        driver = start(self, f"""{PRELUDE}
+            faasm.wait([call.remote(int, 'x') for _ in range(30)], num_returns=30)
+            input()
+        """)
         self.assertIn("Unhandled error in the task call", driver.stderr.readline())
-        time.sleep(1)
         rest = driver.communicate("\n", COMMAND_TIMEOUT)[1]
         self.assertIn("30 calls have failed with ValueError", rest)
         self.assertLess(rest.count("Traceback"), 11)
