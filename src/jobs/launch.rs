@@ -236,7 +236,7 @@ impl JobLauncher {
             Ok(JobResults { output, omitted, .. }) => {
                 if !omitted.is_empty() {
                     run.output
-                        .write_notice(&omitted_files_message(&omitted, run.checkpoints.is_some()));
+                        .write_notice(&omitted_files_message(&omitted, files.last_with_record()));
                     // Keep the files, so that the client can fetch them individually.
                     run.retain_files();
                 }
@@ -353,7 +353,7 @@ fn queued_abort_error(run: &JobRun, reason: TerminationReason) -> CallError {
 }
 
 /// The log line about files that did not fit in the output.
-fn omitted_files_message(omitted: &[String], has_checkpoints: bool) -> String {
+fn omitted_files_message(omitted: &[String], last_with_record: bool) -> String {
     let listed: Vec<_> = omitted.iter().take(MAX_LISTED_FILES).map(String::as_str).collect();
     let more = match omitted.len() - listed.len() {
         0 => String::new(),
@@ -361,7 +361,7 @@ fn omitted_files_message(omitted: &[String], has_checkpoints: bool) -> String {
     };
     let minutes = FILE_RETENTION.as_secs() / 60;
     let (files, names) = (counted(omitted.len(), "file"), listed.join(", "));
-    let time = if has_checkpoints { String::new() } else { format!(" for {minutes} minutes") };
+    let time = if last_with_record { String::new() } else { format!(" for {minutes} minutes") };
     format!("the output is full; {files} left out can be fetched{time}: {names}{more}")
 }
 

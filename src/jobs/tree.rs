@@ -28,12 +28,13 @@ const NOTIFY_RETRY_DELAY: Duration = Duration::from_millis(100);
 pub const FILE_RETENTION: Duration = Duration::from_secs(600);
 
 /// The files of one attempt of a job. They are deleted when this is dropped, or after
-/// [`FILE_RETENTION`]. Those of a job with checkpoints are deleted with its images instead.
+/// [`FILE_RETENTION`], unless they [last as long as its record](Self::last_with_record).
 pub struct JobFiles {
     directory: JobDirectory,
     /// The files that were submitted with the job.
     inputs: TreeListing,
     files_requested: bool,
+    is_durable: bool,
     trees: Arc<dyn FileTrees>,
     user: Name,
     job: CallId,
@@ -46,7 +47,10 @@ impl Drop for JobFiles {
         let (trees, user, job) = (self.trees.clone(), self.user.clone(), (self.job, self.attempt));
         let had_files = self.run.has_files();
         match self.run.retains_files() {
+            // They are deleted with the job's images.
             _ if self.run.checkpoints.is_some() => {}
+            // This only unmounts the tree. The sweep of file trees deletes it after the record.
+            true if self.last_with_record() => trees.delete_job_tree(&user, job, false),
             true => self.run.jobs.calls.node.spawn(async move {
                 tokio::time::sleep(FILE_RETENTION).await;
                 trees.delete_job_tree(&user, job, had_files);
@@ -77,7 +81,18 @@ impl JobFiles {
         };
         let directory = directory.map_err(store_error)?;
         let (inputs, files_requested) = (directory.list(), input.wants_full_results);
-        Ok(Some(Self { directory, inputs, files_requested, trees, user, job, attempt, run }))
+        let is_durable = spec.tree.depth == 0 && spec.tree.fencing_token > 0;
+        Ok(Some(Self {
+            directory,
+            inputs,
+            files_requested,
+            is_durable,
+            trees,
+            user,
+            job,
+            attempt,
+            run,
+        }))
     }
 
     /// Creates the tree of an attempt from the job's last checkpoint, or else from its input.
@@ -96,7 +111,17 @@ impl JobFiles {
         let tree = tree.map_err(start_error)?;
         let (directory, inputs) = (tree.directory().clone(), tree.inputs().clone());
         let files_requested = input.wants_full_results;
-        Ok((Self { directory, inputs, files_requested, trees, user, job, attempt, run }, tree))
+        let is_durable = true;
+        Ok((
+            Self { directory, inputs, files_requested, is_durable, trees, user, job, attempt, run },
+            tree,
+        ))
+    }
+
+    /// Whether the files that the output omits last as long as the job's record. The client of a
+    /// durable job may come for them at any time.
+    pub fn last_with_record(&self) -> bool {
+        self.run.checkpoints.is_some() || (self.is_durable && self.files_requested)
     }
 
     /// Builds the job's output from rank 0's output and the files that the ranks wrote. If the

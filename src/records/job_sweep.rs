@@ -58,7 +58,7 @@ impl Records {
         let (Some(history), Some((row, _)), Some(store)) =
             (record.details.checkpoints, row, self.jobs.store())
         else {
-            let detail = "the call is not a completed job with checkpoints";
+            let detail = "the call is not a completed job";
             return Err(CallError::new(Errno::Inval, detail));
         };
         history.check_not_continued()?;

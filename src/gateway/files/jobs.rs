@@ -164,13 +164,20 @@ pub async fn put(
     write::upload_file(mount, &path, (condition, options), body).await
 }
 
-/// `DELETE /v1/calls/{id}/files`: frees the files that a completed job with checkpoints retains.
+/// `DELETE /v1/calls/{id}/files`: frees the files that a completed job retains.
 pub async fn delete_all(
     gateway: Gateway,
     CallPath(call): CallPath,
     _: EmptyQuery,
 ) -> HandlerResult {
-    gateway.handles.records.delete_job_files(call).await?;
+    let record = gateway.handles.records.record(call).await?;
+    match &record.job {
+        Some(job) if record.details.checkpoints.is_none() && record.result.is_some() => {
+            let user = Name::new(&record.user)?;
+            gateway.handles.files.delete_job_tree(&user, (call, job.attempt), true);
+        }
+        _ => gateway.handles.records.delete_job_files(call).await?,
+    }
     state::json_ok(&DeletedView { deleted: call.to_string() })
 }
 
