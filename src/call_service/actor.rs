@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use faasm_calls::session_watch::SessionWatch;
+use faasm_calls::tree::CallTree;
 use faasm_records::{Adopter, ScheduleRepair};
 use faasm_util::actor::Supervised;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
@@ -12,6 +13,12 @@ use super::CallService;
 
 /// How often deadlines are checked while few calls are live.
 const TICK: Duration = Duration::from_millis(10);
+/// After so many ticks without a call, the node is idle. Short calls fall between two ticks, and
+/// should not have to wake the actor often.
+const TICKS_UNTIL_IDLE: u32 = 20;
+/// An idle node sleeps for this many ticks at once, or until a call arrives. It divides the other
+/// intervals.
+const IDLE_TICKS: u32 = 10;
 /// The interval between searches for durable calls without a coordinator.
 const ADOPTION_TICKS: u64 = 20;
 /// The interval between searches for schedules that a wrong clock has advanced too far.
@@ -28,6 +35,8 @@ pub(super) struct CallMaintenance {
     adopter: Adopter,
     schedule_repair: ScheduleRepair,
     ticks: u64,
+    /// The consecutive ticks that have found no call.
+    empty_ticks: u32,
 }
 
 impl CallMaintenance {
@@ -35,7 +44,7 @@ impl CallMaintenance {
         let watch = SessionWatch::new(service.calls.clone());
         let adopter = Adopter::new(service.invoker.clone());
         let schedule_repair = ScheduleRepair::new(service.records.clone());
-        Self { service, watch, adopter, schedule_repair, ticks: 0 }
+        Self { service, watch, adopter, schedule_repair, ticks: 0, empty_ticks: 0 }
     }
 
     pub fn peers_changed(&mut self) {
@@ -62,6 +71,27 @@ impl CallMaintenance {
             self.service.records.in_memory.housekeeping();
         }
     }
+
+    /// Sends the next tick. With an interval, slow ticks would pile up and keep the session from
+    /// being renewed.
+    fn schedule_tick(&mut self, me: ActorRef<Message>) {
+        let calls = self.service.calls.clone();
+        let is_empty = calls.read(CallTree::is_empty);
+        self.empty_ticks = if is_empty { self.empty_ticks.saturating_add(1) } else { 0 };
+        if self.empty_ticks < TICKS_UNTIL_IDLE {
+            me.send_after(TICK, || Message::Tick);
+            return;
+        }
+        self.service.calls.node.spawn(async move {
+            let message = match tokio::time::timeout(TICK * IDLE_TICKS, calls.wait_for_call()).await
+            {
+                Ok(()) => Message::CallArrived,
+                Err(_) => Message::IdleTick,
+            };
+            // If the actor has failed, its replacement ticks by itself.
+            let _ = me.cast(message);
+        });
+    }
 }
 
 pub(super) async fn spawn(service: CallService) -> anyhow::Result<Supervised> {
@@ -75,6 +105,10 @@ struct CallsTicker {
 
 enum Message {
     Tick,
+    /// The node has slept for [`IDLE_TICKS`].
+    IdleTick,
+    /// The node is no longer idle.
+    CallArrived,
     PeersChanged,
 }
 
@@ -106,8 +140,17 @@ impl Actor for CallsTicker {
             Message::PeersChanged => maintenance.peers_changed(),
             Message::Tick => {
                 maintenance.tick();
-                // With an interval, slow ticks would pile up and keep the session from being renewed.
-                me.send_after(TICK, || Message::Tick);
+                maintenance.schedule_tick(me);
+            }
+            Message::IdleTick => {
+                // The count must not skip a multiple of the other intervals.
+                maintenance.ticks = (maintenance.ticks + 1).next_multiple_of(IDLE_TICKS.into()) - 1;
+                maintenance.tick();
+                maintenance.schedule_tick(me);
+            }
+            Message::CallArrived => {
+                maintenance.empty_ticks = 0;
+                maintenance.schedule_tick(me);
             }
         }
         Ok(())

@@ -62,6 +62,7 @@ mod unfetched_outputs;
 mod user_account;
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -75,7 +76,7 @@ use faasm_wire::function::FunctionLimits;
 use faasm_wire::objects::ActorBranch;
 use faasm_wire::protocol::PROTOCOL_0_5;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 
 use accounts::CallAccounts;
 pub use admission::ReceivedStart;
@@ -116,6 +117,9 @@ pub struct Calls {
     final_stacks: FinalStacks,
     profiles: ActiveProfiles,
     tree: Mutex<CallTree>,
+    /// Set while [`Self::wait_for_call`] waits. It is accessed under the lock of the tree.
+    is_call_awaited: AtomicBool,
+    call_arrived: Notify,
     /// Reports to other nodes that were deferred because this node had no session.
     deferred_reports: Mutex<Vec<(NodeId, CallDone)>>,
     /// Allows one round of [`Self::release_outputs`] at a time.
@@ -138,6 +142,8 @@ impl Calls {
             final_stacks: FinalStacks::default(),
             profiles: ActiveProfiles::default(),
             tree: Mutex::new(CallTree::new(node.me)),
+            is_call_awaited: AtomicBool::new(false),
+            call_arrived: Notify::new(),
             deferred_reports: Mutex::default(),
             release_round: Arc::new(Semaphore::new(1)),
             remote_streams: Arc::default(),
@@ -167,7 +173,13 @@ impl Calls {
     pub fn handle(self: &Arc<Self>, event: TreeEvent) {
         let now = clock::now();
         // Effects cause further events, so the lock is released before they are performed.
-        let effects = self.tree.lock().apply(event, now);
+        let mut tree = self.tree.lock();
+        let effects = tree.apply(event, now);
+        if self.is_call_awaited.load(Ordering::Relaxed) && !tree.is_empty() {
+            self.is_call_awaited.store(false, Ordering::Relaxed);
+            self.call_arrived.notify_one();
+        }
+        drop(tree);
         for effect in effects {
             match effect {
                 TreeEffect::Place(call) => self.place(call),
@@ -207,6 +219,17 @@ impl Calls {
     /// Reads the tree under its lock, which blocks all other calls on the node.
     pub fn read<T>(&self, inspect: impl FnOnce(&CallTree) -> T) -> T {
         inspect(&self.tree.lock())
+    }
+
+    /// Waits until this node hosts or awaits a call. It supports one waiter, and may return early.
+    pub async fn wait_for_call(&self) {
+        let is_empty = self.read(|tree| {
+            self.is_call_awaited.store(tree.is_empty(), Ordering::Relaxed);
+            tree.is_empty()
+        });
+        if is_empty {
+            self.call_arrived.notified().await;
+        }
     }
 
     /// Returns the attempt of a call that is queued or running on this node.
