@@ -11,7 +11,7 @@ use std::cell::Cell;
 use std::task::Waker;
 use std::time::Instant;
 
-use faasm_util::busy_poll::WAKE_UP;
+use faasm_util::busy_poll::BusyPoll;
 use tokio::runtime::Handle;
 
 /// For how many calls after a long computation the rank is expected to compute again.
@@ -54,7 +54,7 @@ pub struct HandoffPredictor {
 impl HandoffPredictor {
     pub fn on_call_start(&mut self) {
         if let Some(returned_at) = self.returned_at.take() {
-            let long = returned_at.elapsed() >= WAKE_UP;
+            let long = returned_at.elapsed() >= BusyPoll::current().handoff_cost();
             self.compute_score =
                 if long { COMPUTE_MEMORY_CALLS } else { self.compute_score.saturating_sub(1) };
         }
@@ -108,7 +108,7 @@ mod tests {
             predictor.is_compute_bound()
         };
         assert!(!gap(&mut predictor, Duration::ZERO));
-        assert!(gap(&mut predictor, WAKE_UP));
+        assert!(gap(&mut predictor, BusyPoll::current().handoff_cost()));
         for _ in 1..COMPUTE_MEMORY_CALLS {
             assert!(gap(&mut predictor, Duration::ZERO));
         }

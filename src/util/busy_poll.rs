@@ -2,8 +2,8 @@
 //!
 //! Waking a sleeping thread takes tens of microseconds, which is longer than a short call or an MPI
 //! message. A thread that expects work soon therefore polls for a bounded time before it sleeps.
-//! All limits are multiples of one quantity, the cost of a wake-up, which the setting
-//! `function.busy_poll_percent` scales. At 0 no thread polls.
+//! The limits are multiples of the [measured](crate::wake_up) cost of a wake-up, and the setting
+//! `function.busy_poll_percent` scales them. At 0 no thread polls.
 //!
 //! | waiter | waits for | limit |
 //! |---|---|---|
@@ -18,9 +18,14 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-/// The approximate cost of waking a thread on a virtual machine. Polling for as long as a wake-up
-/// would take costs at most twice as much as the best choice in hindsight.
-pub const WAKE_UP: Duration = Duration::from_micros(50);
+use crate::wake_up;
+
+/// Even with cheap wake-ups, the limits must cover the network and the work of a short call.
+const MIN_WAKE_UP: Duration = Duration::from_micros(20);
+/// A higher measurement comes from a busy machine, which has better uses for its cores.
+const MAX_WAKE_UP: Duration = Duration::from_micros(75);
+/// The limit for a non-blocking test, which is unrelated to wake-ups.
+const PROBE_LIMIT: Duration = Duration::from_micros(5);
 /// How often a polling thread yields its core, which the thread that it waits for may need.
 pub const YIELD_INTERVAL: Duration = Duration::from_micros(20);
 /// The maximum number of consecutive waits that skip polling.
@@ -32,33 +37,46 @@ static PERCENT: AtomicU32 = AtomicU32::new(100);
 #[derive(Debug, Clone, Copy)]
 pub struct BusyPoll {
     percent: u32,
+    wake_up: Duration,
 }
 
 impl BusyPoll {
     /// Scales all limits in this process.
     pub fn configure(percent: u32) {
         PERCENT.store(percent, Ordering::Relaxed);
+        wake_up::start_measurement();
     }
 
     /// The policy of this process.
     pub fn current() -> Self {
-        Self { percent: PERCENT.load(Ordering::Relaxed) }
+        Self::new(PERCENT.load(Ordering::Relaxed), wake_up::cost())
     }
 
-    /// The limit for an event from a thread that is running on this machine.
+    fn new(percent: u32, wake_up: Duration) -> Self {
+        Self { percent, wake_up: wake_up.clamp(MIN_WAKE_UP, MAX_WAKE_UP) }
+    }
+
+    /// The cost of passing work to a sleeping thread and being woken with its result.
+    pub fn handoff_cost(self) -> Duration {
+        self.wake_up * 2
+    }
+
+    /// The limit for an event from a thread that is running on this machine. Polling for as long as
+    /// sleeping would cost takes at most twice as long as the best choice in hindsight.
     pub fn local(self) -> Duration {
-        WAKE_UP * self.percent / 100
+        self.handoff_cost() * self.percent / 100
     }
 
     /// The limit for an event that may come from another node. It covers a round trip to a nearby
-    /// node whose threads are asleep; otherwise two nodes would never poll at the same time.
+    /// node whose threads are asleep and whose caches are cold. Otherwise both nodes would back
+    /// off, and never poll at the same time again.
     pub fn remote(self) -> Duration {
-        self.local() * 5
+        self.local() * 8
     }
 
     /// The limit for one non-blocking test. It is short, because the program may have other work.
     pub fn probe(self) -> Duration {
-        self.local() / 10
+        PROBE_LIMIT * self.percent / 100
     }
 }
 
@@ -76,7 +94,7 @@ impl PollBackoff {
     /// Whether the next wait should start by polling.
     pub fn should_poll(&self) -> bool {
         match self.remaining.load(Ordering::Relaxed) {
-            0 => BusyPoll::current().percent > 0,
+            0 => PERCENT.load(Ordering::Relaxed) > 0,
             remaining => {
                 self.remaining.store(remaining - 1, Ordering::Relaxed);
                 false
@@ -102,15 +120,23 @@ impl PollBackoff {
 mod tests {
     use super::*;
 
+    fn limits_us(percent: u32, wake_up_us: u64) -> [u128; 3] {
+        let policy = BusyPoll::new(percent, Duration::from_micros(wake_up_us));
+        [policy.probe(), policy.local(), policy.remote()].map(|limit| limit.as_micros())
+    }
+
     #[test]
     fn the_setting_scales_every_limit() {
-        let micros = |percent| {
-            let policy = BusyPoll { percent };
-            [policy.probe(), policy.local(), policy.remote()].map(|limit| limit.as_micros())
-        };
-        assert_eq!(micros(0), [0, 0, 0]);
-        assert_eq!(micros(100), [5, 50, 250]);
-        assert_eq!(micros(400), [20, 200, 1_000]);
+        assert_eq!(limits_us(0, 25), [0, 0, 0]);
+        assert_eq!(limits_us(100, 25), [5, 50, 400]);
+        assert_eq!(limits_us(400, 25), [20, 200, 1_600]);
+    }
+
+    #[test]
+    fn the_limits_follow_the_cost_of_a_wake_up_within_bounds() {
+        assert_eq!(limits_us(100, 2), [5, 40, 320]);
+        assert_eq!(limits_us(100, 50), [5, 100, 800]);
+        assert_eq!(limits_us(100, 1_000), [5, 150, 1_200]);
     }
 
     #[test]

@@ -15,4 +15,5 @@ pub mod ranges;
 pub mod rendezvous;
 pub mod rlimits;
 pub mod tls;
+pub mod wake_up;
 pub mod zones;
