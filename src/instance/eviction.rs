@@ -17,6 +17,7 @@ impl Functions {
 
     /// Drops the idle instances whose last call does not satisfy `keep`. May block.
     pub fn retain_idle_instances(&self, keep: impl Fn(&CallDescription) -> bool) {
+        self.inner.runner.reusable.retain(&keep);
         self.inner.runner.idle.retain(keep);
     }
 

@@ -22,7 +22,7 @@
 //! | `time_slicing`, `turn_queue`, `contention`, `ticker` | preemption and fairness between CPU-bound guests |
 //! | `activity` | what a call waits for, and whether it may be spinning |
 //! | `count` | the limit on live instances |
-//! | `pool` | which instances get a slot of a pool |
+//! | `pool`, `reuse` | which instances get a slot of a pool, and which keep it for the next call |
 //! | `address_space` | running within a limit on the address space |
 //! | `run_next` | what a worker runs when its guest blocks or completes |
 //! | `state`, `resources` | the host's data for an instance and for its call |
@@ -74,6 +74,7 @@ mod pool;
 mod process_ids;
 pub mod ranks;
 mod resources;
+mod reuse;
 mod run_next;
 mod runner;
 mod setup;

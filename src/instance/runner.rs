@@ -32,6 +32,7 @@ use super::network::NodeNetwork;
 use super::outputs::InstanceOutputs;
 use super::pool::PoolSlot;
 use super::ranks::AttachedRank;
+use super::reuse::ReusableInstances;
 use super::run_next::RunNextExecutor;
 use super::snapshots::{FunctionSnapshot, FunctionSnapshotCache, IdleInstances};
 use super::state::InstanceState;
@@ -54,6 +55,7 @@ pub struct InstanceRunner {
     pub modules: Arc<ModuleLoader>,
     pub snapshots: Arc<FunctionSnapshotCache>,
     pub idle: Arc<IdleInstances>,
+    pub reusable: Arc<ReusableInstances>,
     pub layers: Arc<LayerCache>,
     /// The control runtime, which provides the timers for guests.
     pub control: Handle,
@@ -119,7 +121,8 @@ impl InstanceRunner {
             (Some(mut wasm_instance), _) => {
                 let outputs = wasm_instance.take_outputs();
                 // An idle instance would keep address space from other calls.
-                if result.is_ok() && self.address_space.is_none() && wasm_instance.detach() {
+                let may_keep = result.is_ok() && self.address_space.is_none();
+                if may_keep && (wasm_instance.detach() || wasm_instance.detach_pooled()) {
                     instances.instance = Some(wasm_instance);
                 } else {
                     self.tear_down(wasm_instance).await;
@@ -154,8 +157,10 @@ impl InstanceRunner {
         drop(task);
         delivery.deliver(TaskOutcome { result, output, log, times });
         // The caller does not have to wait for the reset.
-        if let Some(detached) = instances.instance {
-            self.idle.recycle(detached);
+        match instances.instance {
+            Some(detached) if detached.restored.is_some() => self.idle.recycle(detached),
+            Some(detached) => self.reusable.recycle(detached),
+            None => {}
         }
     }
 
@@ -227,27 +232,45 @@ impl InstanceRunner {
             let started = ThreadedInstance::start(self, shared, state, snapshot)?;
             return Box::pin(instances.threads.insert(started).run()).await;
         }
-        let (module, slot) = self.select_pool(module, state.is_rank).await.map_err(start_error)?;
-        state.spare_stacks = slot.as_ref().map(|slot| slot.spare_stacks.clone());
-        self.modules.open_image(&module).map_err(start_error)?;
-        let idle = snapshot.as_ref().and_then(|it| self.idle.take(it, &task.call.key.user));
-        let (wasm_instance, instance) = if let Some(idle) = idle {
-            let wasm_instance = instances.instance.insert(idle);
-            let instance = wasm_instance.attach(state)?;
+        let may_reuse = snapshot.is_none() && !state.is_rank;
+        let kept = may_reuse.then(|| self.reusable.take(&module, &task.call.key.user)).flatten();
+        let (wasm_instance, instance) = if let Some((kept, instance)) = kept {
+            let wasm_instance = instances.instance.insert(kept);
+            wasm_instance.attach_pooled(state)?;
             (wasm_instance, instance)
         } else {
-            let wasm_instance = WasmInstance::new(module.clone(), slot, state);
-            let wasm_instance = instances.instance.insert(wasm_instance);
-            let instance = match snapshot {
-                Some(snapshot) => Box::pin(wasm_instance.restore(snapshot)).await?,
-                None => wasm_instance.instantiate().await?,
-            };
-            (wasm_instance, instance)
+            let pooled = self.select_pool(module, state.is_rank).await;
+            let (module, slot) = pooled.map_err(start_error)?;
+            state.spare_stacks = slot.as_ref().map(|slot| slot.spare_stacks.clone());
+            self.open_image(&module).map_err(start_error)?;
+            let idle = snapshot.as_ref().and_then(|it| self.idle.take(it, &task.call.key.user));
+            if let Some(idle) = idle {
+                let wasm_instance = instances.instance.insert(idle);
+                let instance = wasm_instance.attach(state)?;
+                (wasm_instance, instance)
+            } else {
+                let wasm_instance =
+                    instances.instance.insert(WasmInstance::new(module, slot, state));
+                let instance = match snapshot {
+                    Some(snapshot) => Box::pin(wasm_instance.restore(snapshot)).await?,
+                    None => wasm_instance.instantiate().await?,
+                };
+                (wasm_instance, instance)
+            }
         };
         if let Some(start) = timed {
             self.metrics.record_instantiation(start.elapsed());
         }
+        let module = wasm_instance.module.clone();
         wasm_instance.run(&module, instance, task.call.start).await
+    }
+
+    /// Kept instances may hold the modules whose descriptors this needs.
+    fn open_image(&self, module: &ReadyModule) -> Result<(), CallError> {
+        match self.modules.open_image(module) {
+            Err(_) if self.reusable.clear() => self.modules.open_image(module),
+            opened => opened,
+        }
     }
 
     /// Takes a pool slot if one is free, and returns the module for the instance's engine. A rank

@@ -24,6 +24,7 @@ use super::metrics::FunctionMetrics;
 use super::network::NodeNetwork;
 use super::network::rules::InvalidNetworkRule;
 use super::pool::PoolSlots;
+use super::reuse::ReusableInstances;
 use super::runner::InstanceRunner;
 use super::snapshots::{FunctionSnapshotCache, IdleInstances};
 use super::state::InstanceState;
@@ -143,8 +144,9 @@ impl Functions {
         })
         .map_err(directory_error)?;
         let ticks = Arc::new(TickClock::default());
-        let ticker =
-            Ticker::start(ticks.clone(), count.clone()).map_err(FunctionStartError::Thread)?;
+        let reusable = ReusableInstances::new(slots);
+        let ticker = Ticker::start(ticks.clone(), count.clone(), reusable.clone())
+            .map_err(FunctionStartError::Thread)?;
         let guests = guest_runtime(workers).map_err(FunctionStartError::Thread)?;
         faasm_telemetry::allocator::release_periodically(guests.handle(), &control);
         let actors = InstanceActors::start(guests.handle().clone())?;
@@ -172,6 +174,7 @@ impl Functions {
                 control.clone(),
             ),
             idle,
+            reusable,
             modules,
             control,
             workers: guests.handle().clone(),

@@ -9,12 +9,15 @@ use faasm_telemetry::allocator;
 
 use super::count::InstanceCount;
 use super::memory::native_stack;
+use super::reuse::ReusableInstances;
 use super::time_slicing::TickClock;
 
 /// The interval between ticks, which is a guest's time slice.
 pub const TICK: Duration = Duration::from_millis(1);
 /// Ticks without an instance before the ticker parks. Unparking it costs a call a few microseconds.
 const IDLE_TICKS: u32 = 100;
+/// The interval between sweeps of the reusable instances.
+const SWEEP_TICKS: u32 = 100;
 
 /// The thread that advances the clock every [`TICK`]. After this is dropped, the thread runs
 /// until the last instance is gone, because a CPU-bound guest would otherwise never notice its
@@ -25,12 +28,16 @@ pub struct Ticker {
 }
 
 impl Ticker {
-    pub fn start(clock: Arc<TickClock>, count: Arc<InstanceCount>) -> std::io::Result<Self> {
+    pub fn start(
+        clock: Arc<TickClock>,
+        count: Arc<InstanceCount>,
+        reusable: Arc<ReusableInstances>,
+    ) -> std::io::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = stop.clone();
         let handle = std::thread::Builder::new()
             .name("faasm-ticker".into())
-            .spawn(move || tick(&clock, &count, &stopped))?;
+            .spawn(move || tick(&clock, &count, &reusable, &stopped))?;
         Ok(Self { stop, thread: handle.thread().clone() })
     }
 }
@@ -42,15 +49,22 @@ impl Drop for Ticker {
     }
 }
 
-fn tick(clock: &TickClock, count: &InstanceCount, stop: &AtomicBool) {
+fn tick(clock: &TickClock, count: &InstanceCount, reusable: &ReusableInstances, stop: &AtomicBool) {
     let mut idle = 0;
+    let mut since_sweep = 0;
     while !(stop.load(Ordering::SeqCst) && count.live() == 0) {
         std::thread::sleep(TICK);
         native_stack::note_tick();
         clock.advance();
         idle = if count.live() == 0 { idle + 1 } else { 0 };
         allocator::note_activity();
+        since_sweep += 1;
+        if since_sweep >= SWEEP_TICKS {
+            reusable.sweep();
+            since_sweep = 0;
+        }
         if idle >= IDLE_TICKS {
+            reusable.clear();
             count.park_while_idle(stop);
             idle = 0;
         }
@@ -64,7 +78,8 @@ mod tests {
     #[test]
     fn the_ticker_sleeps_without_instances_and_wakes_for_one() {
         let count = InstanceCount::new(1, 65_530);
-        let _ticker = Ticker::start(Arc::default(), count.clone()).unwrap();
+        let _ticker =
+            Ticker::start(Arc::default(), count.clone(), ReusableInstances::new(1)).unwrap();
         wait_until("the ticker parks", || count.parked.load(Ordering::SeqCst));
         assert!(count.try_acquire());
         assert!(!count.parked.load(Ordering::SeqCst));

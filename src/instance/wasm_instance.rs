@@ -1,5 +1,6 @@
 //! One wasmtime instance, which is created for a call or one of its threads. It is dropped with the
-//! call, unless it can be reset to a [snapshot](super::snapshots).
+//! call, unless it can be reset to a [snapshot](super::snapshots) or to its
+//! [initial state](super::reuse).
 
 use std::sync::Arc;
 use std::task::Poll;
@@ -19,11 +20,11 @@ use super::inspection::sample_timer::StackWalkWindow;
 use super::inspection::{self, failure};
 use super::memory::budget::{UNCHARGED_BYTES, UNCHARGED_WITH_STACK_BOUNDS};
 use super::memory::native_stack::NativeStacks;
-use super::memory::reset;
 use super::memory::resident::ResidentCharge;
 use super::module::{ModuleImports, ReadyModule};
 use super::outputs::InstanceOutputs;
 use super::pool::PoolSlot;
+use super::reuse::InitialGlobals;
 use super::snapshots::RestoredState;
 use super::state::InstanceState;
 use super::termination::{
@@ -39,6 +40,10 @@ pub struct WasmInstance {
     pub(super) store: Store<InstanceState>,
     /// Set if the instance started from a snapshot.
     pub(super) restored: Option<Box<RestoredState>>,
+    /// Set if the instance can be reset to its initial state.
+    pub(super) initial_globals: Option<InitialGlobals>,
+    /// Whether its memory in the warm pool has been cleaned since it last ran.
+    pub(super) is_memory_clean: bool,
     /// Set if the instance is in a pool. It is released after the store is dropped.
     _slot: Option<PoolSlot>,
     /// The permits for the mappings of the memories after the first.
@@ -51,13 +56,23 @@ impl WasmInstance {
     /// Creates the store, without instantiating the module.
     pub fn new(module: Arc<ReadyModule>, slot: Option<PoolSlot>, state: InstanceState) -> Self {
         let store = new_store(&module, state);
-        Self { module, store, restored: None, _slot: slot, mappings: Vec::new(), is_thread: false }
+        Self {
+            module,
+            store,
+            restored: None,
+            initial_globals: None,
+            is_memory_clean: false,
+            _slot: slot,
+            mappings: Vec::new(),
+            is_thread: false,
+        }
     }
 
     /// Creates the store for one thread. Its lane decides what runs after each time slice.
     pub fn for_thread(module: Arc<ReadyModule>, state: InstanceState) -> Self {
-        let store = new_store(&module, state);
-        Self { module, store, restored: None, _slot: None, mappings: Vec::new(), is_thread: true }
+        let mut instance = Self::new(module, None, state);
+        instance.is_thread = true;
+        instance
     }
 
     pub fn assign_thread(&mut self, thread: GuestThread) {
@@ -140,6 +155,7 @@ impl WasmInstance {
             let memory = instance.get_module_export(&mut self.store, memory);
             self.store.data_mut().memory = memory.and_then(|export| export.into_memory());
         }
+        self.record_initial_globals(instance);
         Ok(instance)
     }
 
@@ -420,19 +436,13 @@ impl WasmInstance {
 
 impl Drop for WasmInstance {
     fn drop(&mut self) {
-        if self.is_thread || self.store.data().is_detached() {
+        if self.is_thread {
             return;
         }
-        let state = self.store.data_mut();
-        state.detach_memory();
-        let (Some(memory), Some(initial_pages)) = (state.memory, &self.module.initial_pages) else {
-            return;
-        };
-        if let Err(error) = reset::reset_memory(memory.data_mut(&mut self.store), initial_pages) {
-            // Continuing would expose one user's memory to another.
-            tracing::error!(%error, "failed to clean an instance's memory; aborting");
-            std::process::abort();
+        if !self.store.data().is_detached() {
+            self.store.data_mut().detach_memory();
         }
+        self.clean_memory();
     }
 }
 

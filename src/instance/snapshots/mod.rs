@@ -40,7 +40,7 @@ use super::module::ReadyModule;
 pub use cache::FunctionSnapshotCache;
 pub use capture::{from_bits, mutable_globals, to_bits};
 pub use exports::FunctionSnapshotExports;
-pub use idle::IdleInstances;
+pub use idle::{DetachedHost, IdleInstances};
 pub use obstacles::unrestorable_reason;
 pub use restore::{RestoredState, grow_uncharged};
 

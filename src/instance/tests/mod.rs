@@ -20,6 +20,7 @@ mod memory_waits;
 mod pinning;
 mod pools;
 mod resident;
+mod reuse;
 mod scheduling;
 mod settings;
 mod sharing;
