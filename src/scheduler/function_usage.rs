@@ -1,7 +1,7 @@
-//! The instance limit of a function.
+//! What this node knows about a function: its instances, and how long its calls take.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use faasm_telemetry::call_counts::CallCounts;
@@ -10,6 +10,12 @@ use parking_lot::Mutex;
 
 /// How long a node is avoided after it reports that it has reached a function's instance limit.
 const FULL_NODE_BACKOFF: Duration = Duration::from_millis(100);
+/// Sending a call and receiving its outcome take its origin about this long, in nanoseconds.
+const FORWARDING_NS: u32 = 50_000;
+/// Longer calls count as this long, so that one preempted call does not outweigh many brief ones.
+const MAX_DURATION_NS: u32 = 1_000_000;
+/// The weight of one call in the average is the reciprocal of this.
+const AVERAGED_CALLS: u32 = 32;
 
 /// A function's instances on this node, and the other nodes that have reached its instance limit.
 #[derive(Debug, Default)]
@@ -17,6 +23,8 @@ pub struct FunctionUsage {
     /// The calls that have completed here since the last scrape of the metrics.
     pub completed: CallCounts,
     live: AtomicUsize,
+    /// The moving average of the durations here, in nanoseconds; 0 before the first call.
+    duration_ns: AtomicU32,
     /// The length of `full`, which can be read without the lock.
     full_count: AtomicUsize,
     /// The nodes at the limit, and when each reported it.
@@ -35,6 +43,21 @@ impl FunctionUsage {
     /// The number of instances on this node.
     pub fn live(&self) -> usize {
         self.live.load(Ordering::SeqCst)
+    }
+
+    /// Records how long a call has run on this node. A concurrent update may be lost.
+    pub fn record_duration(&self, duration: Duration) {
+        let sample = duration.as_nanos().clamp(1, MAX_DURATION_NS.into()) as u32;
+        let average = match self.duration_ns.load(Ordering::Relaxed) {
+            0 => MAX_DURATION_NS,
+            previous => previous - previous / AVERAGED_CALLS + sample / AVERAGED_CALLS,
+        };
+        self.duration_ns.store(average, Ordering::Relaxed);
+    }
+
+    /// Whether its recent calls have taken less time than forwarding them would have.
+    pub fn is_brief(&self) -> bool {
+        (1..FORWARDING_NS).contains(&self.duration_ns.load(Ordering::Relaxed))
     }
 
     /// Records that a node has reached the function's limit.

@@ -9,6 +9,7 @@ use faasm_types::id::{CallId, Name, NodeId};
 use faasm_wire::calls::load::StartMode;
 use faasm_wire::function::PlacementPolicy;
 
+use super::brief::LocalRate;
 use crate::requirements::{BatchId, CallRequirements, RemoteStart, Ticket};
 
 /// Calls up to this long are prefetched. For longer ones, a round trip costs little.
@@ -117,6 +118,8 @@ pub(super) struct CallBatch<T> {
     largest_call: u64,
     /// The node and duration of the last call that completed elsewhere, if it was short.
     pub last_short_call: Option<(NodeId, Duration)>,
+    /// How fast this node serves the queue.
+    pub local_rate: LocalRate,
     /// When a call last started or the queue became non-empty.
     pub progressed_at: Instant,
     /// When `extra_starts` was last granted.
@@ -151,6 +154,7 @@ impl<T> CallBatch<T> {
             memory_estimate: call.batch.map(|_| call.memory_estimate),
             largest_call: 0,
             last_short_call: None,
+            local_rate: LocalRate::new(now),
             progressed_at: now,
             boosted_at: now,
         }

@@ -33,6 +33,8 @@ pub(super) struct NodeSearch<'a, T> {
     pub call: &'a CallRequirements,
     pub claim: ResourceClaim,
     excluded: Vec<NodeId>,
+    /// Whether the call may start on another node now.
+    may_move: bool,
 }
 
 impl<T> PlacementState<T> {
@@ -122,7 +124,8 @@ impl<'a, T> NodeSearch<'a, T> {
         excluded.extend(state.earmarked_node(batch, claim));
         let backoffs = state.backoffs.iter().filter(|(user, _)| *user == call.user);
         excluded.extend(backoffs.map(|(_, node)| *node));
-        Self { state, batch, call, claim, excluded }
+        let stays = !excluded.contains(&state.me) && state.keeps_brief_call(batch, call);
+        Self { state, batch, call, claim, excluded, may_move: batch.movable && !stays }
     }
 
     /// Chooses among all nodes, for a call that has been queued for `waited`.
@@ -172,7 +175,7 @@ impl<'a, T> NodeSearch<'a, T> {
     }
 
     fn allows(&self, node: &NodeCandidate) -> bool {
-        (self.batch.movable || node.node == self.state.me)
+        (self.may_move || node.node == self.state.me)
             && self.call.constraints.allows(node.node)
             && !self.excluded.contains(&node.node)
             && is_large_enough(&node.resources, self.call)
@@ -182,7 +185,7 @@ impl<'a, T> NodeSearch<'a, T> {
     fn is_within_window(&self, node: &NodeCandidate) -> bool {
         let batch = self.batch;
         let applies = batch.kind == BatchKind::Paced
-            && batch.movable
+            && self.may_move
             && self.call.cpus.is_none()
             && batch.last_short_call.is_none()
             && !self.state.views.is_empty();
@@ -192,7 +195,7 @@ impl<'a, T> NodeSearch<'a, T> {
     fn on_free_core(&self) -> Option<NodeChoice> {
         let (state, policy) = (self.state, self.call.constraints.policy);
         let here = self.candidate(state.me).filter(|here| self.has_free_core(here));
-        if !self.batch.movable || (here.is_some() && policy != PlacementPolicy::Spread) {
+        if !self.may_move || (here.is_some() && policy != PlacementPolicy::Spread) {
             return here.map(|here| self.take_free_core(here.node));
         }
         let others =
@@ -229,7 +232,7 @@ impl<'a, T> NodeSearch<'a, T> {
         let here = self.candidate(state.me).filter(fits);
         let others = state.views.candidates(self.module(), state.random(), state.conditions.now);
         let others = others.filter(|node| self.allows(node) && fits(node));
-        let others = others.take(if batch.movable { MAX_CANDIDATES } else { 0 });
+        let others = others.take(if self.may_move { MAX_CANDIDATES } else { 0 });
         let parent = batch.parent.and_then(|parent| state.started.get(&parent));
         let is_awaited = !is_even && parent.is_some_and(|parent| parent.blocked.is_some());
         let load = |node: &NodeCandidate| {

@@ -11,13 +11,14 @@
 //! | File | Responsibility |
 //! |---|---|
 //! | `batch`, `queue` | The calls that wait, and their order |
-//! | `choice`, `locality` | The node on which a call starts |
+//! | `choice`, `locality`, `brief` | The node on which a call starts |
 //! | `started` | What started calls take from this node |
 //! | `stalls` | The timers that keep batches moving |
 //! | `peers` | Messages between schedulers |
 //! | `reasons` | Why calls wait, and whether they can ever start |
 
 mod batch;
+mod brief;
 mod choice;
 mod locality;
 mod peers;

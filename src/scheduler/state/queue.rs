@@ -48,6 +48,7 @@ impl<T> PlacementState<T> {
         let batch = self.batch_mut(key);
         if batch.queue.is_empty() {
             batch.progressed_at = now;
+            batch.local_rate.restart(now);
         }
         batch.queue.insert(position, (Box::new(call), now));
         self.on_batch_changed(key);

@@ -69,6 +69,8 @@ impl<T> PlacementState<T> {
             due.take(BATCHES_PER_TIMER).map(|(number, key)| (*number, *key)).collect();
         for (number, key) in due {
             self.timers.cursor = number + 1;
+            let now = self.conditions.now;
+            self.batch_mut(key).local_rate.on_timer(now);
             self.evict(key);
             self.widen_window(key);
             self.boost(key);

@@ -105,8 +105,12 @@ impl<T> PlacementState<T> {
         let mut terms =
             StartTerms { ticket, mode, max_wait_ms: 0, batch: None, memory_estimate: claim.memory };
         if let Some(key) = batch {
+            let is_local = node == self.me;
             let batch = self.batch_mut(key);
             batch.on_started(node, now);
+            if is_local {
+                batch.local_rate.on_started();
+            }
             terms.max_wait_ms = batch.max_wait_ms();
             terms.batch = call.batch.filter(|_| batch.kind == BatchKind::Paced).map(|id| id.0);
             self.on_batch_changed(key);

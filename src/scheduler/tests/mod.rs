@@ -1,5 +1,6 @@
 //! Tests of the scheduler, and a node that they drive by hand.
 
+mod brief;
 mod cores;
 mod handle;
 mod memory;
