@@ -68,7 +68,7 @@ const SLEEPERS: &[&str] = &[
     "src/cli/commands/backup/download.rs",
     "src/cli/commands/backup/restore.rs",
     "src/instance/ticker.rs",
-    "src/state/driver/mod.rs",
+    "src/state/driver/threads.rs",
     "src/util/wake_up.rs",
     // Simulates the preemption of a sender in tests.
     "src/net/link/reordering.rs",

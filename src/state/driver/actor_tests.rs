@@ -233,3 +233,36 @@ async fn replicas_agree_after_large_writes_are_cancelled_in_flight() {
     }
     nodes.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reads_do_not_wait_for_a_commit_and_do_not_see_its_writes() {
+    let nodes = TestNodes::start(1).await;
+    let node = &nodes.all[0];
+    node.append("log", b"old", TIMEOUT).await.unwrap();
+    node.append("other", b"other", TIMEOUT).await.unwrap();
+    let store = node.state.driver_handle().store().unwrap();
+    let (stalled, has_stalled) = tokio::sync::oneshot::channel();
+    let (resume, resumed) = std::sync::mpsc::channel::<()>();
+    let slow_disk = std::thread::spawn(move || {
+        let _stall = store.stall_commits();
+        stalled.send(()).unwrap();
+        resumed.recv().unwrap_err();
+    });
+    has_stalled.await.unwrap();
+
+    let mut write = Box::pin(node.append("log", b"new", TIMEOUT));
+    let mut held_back = Box::pin(node.append("other", b"!", TIMEOUT));
+    let pause = Duration::from_millis(200);
+    assert!(tokio::time::timeout(pause, &mut write).await.is_err(), "the disk has stalled");
+    assert!(tokio::time::timeout(pause, &mut held_back).await.is_err(), "the disk has stalled");
+    assert_eq!(node.appended("other").await, "other");
+    assert_eq!(node.appended("log").await, "old");
+
+    drop(resume);
+    slow_disk.join().unwrap();
+    write.await.unwrap();
+    held_back.await.unwrap();
+    assert_eq!(node.appended("log").await, "oldnew");
+    assert_eq!(node.appended("other").await, "other!");
+    nodes.stop().await;
+}

@@ -15,45 +15,70 @@ use crate::store::{self, LogWrite, StoreError, UnreplayedData};
 
 /// After this timeout, the outcome of a proposal is indeterminate.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// A round with fewer records does not delay the next batch.
-const MIN_RECORDS_TO_DELAY: u32 = 4;
-/// Each record of a round delays the next batch by this much, up to [`MAX_BATCHING_DELAY`].
-const DELAY_PER_RECORD: Duration = Duration::from_micros(15);
-const MAX_BATCHING_DELAY: Duration = Duration::from_millis(1);
 /// The number of rounds of effects after which the driver returns to its inbox.
 const MAX_ROUNDS: usize = 8;
 
 impl ShardDriver {
-    /// Performs the effects of all replicas. The records logged in one round share an fsync.
-    /// Returns whether effects may remain.
+    /// Performs the effects of all replicas, in rounds. The records logged in one round share an
+    /// fsync. Returns whether effects may remain.
     pub(super) fn run_effects(&mut self, now: Instant) -> bool {
-        for _ in 0..MAX_ROUNDS {
-            self.run_due_exports(now);
-            let mut after_sync = Vec::new();
-            let dirty = self.replicas.iter().filter(|(_, hosted)| hosted.dirty);
-            let shards: Vec<ShardId> = dirty.map(|(shard, _)| *shard).collect();
-            let idle = shards.is_empty();
-            for shard in shards {
-                after_sync.push((shard, self.flush_replica(shard, now)));
+        self.rounds_left = MAX_ROUNDS;
+        self.continue_effects(now)
+    }
+
+    /// Continues [`Self::run_effects`], which stops whenever it has prepared a commit.
+    pub(super) fn continue_effects(&mut self, now: Instant) -> bool {
+        while self.finish_round(now) && self.rounds_left > 0 {
+            self.rounds_left -= 1;
+            if !self.start_round(now) {
+                return !self.finish_round(now);
             }
-            if std::mem::take(&mut self.has_new_doubts) {
-                self.save_doubts();
+        }
+        true
+    }
+
+    /// Flushes the replicas that have handled events, and returns whether there were any.
+    fn start_round(&mut self, now: Instant) -> bool {
+        self.run_due_exports(now);
+        let mut shards = std::mem::take(&mut self.dirty);
+        shards.sort_unstable();
+        shards.dedup();
+        for shard in &shards {
+            let effects = self.flush_replica(*shard, now);
+            if !effects.is_empty() {
+                self.after_sync.push((*shard, effects));
             }
-            // Send before the fsync, so that the other nodes write in parallel.
-            self.send_messages();
-            self.sync(now);
-            for (shard, effects) in after_sync {
+        }
+        if std::mem::take(&mut self.has_new_doubts) {
+            self.save_doubts();
+        }
+        // Send before the fsync, so that the other nodes write in parallel.
+        self.send_messages();
+        self.start_commit();
+        !shards.is_empty()
+    }
+
+    /// Performs what has waited for the round's commit. Returns `false` if a commit is pending.
+    fn finish_round(&mut self, now: Instant) -> bool {
+        while self.commit.is_none() {
+            self.start_rebuilds(now);
+            if self.after_sync.is_empty() {
+                return true;
+            }
+            for (shard, effects) in std::mem::take(&mut self.after_sync) {
                 for effect in effects {
                     self.run_effect(shard, effect, now);
                 }
             }
             self.send_messages();
-            self.sync(now);
-            if idle {
-                return false;
-            }
+            self.start_commit();
         }
-        true
+        false
+    }
+
+    /// Whether the replicas wait for a commit, or for the effects behind one.
+    pub(super) fn is_in_round(&self) -> bool {
+        self.commit.is_some() || !self.after_sync.is_empty()
     }
 
     /// Performs a replica's effects up to the first that needs its log to be durable, and returns
@@ -255,40 +280,6 @@ impl ShardDriver {
         self.outbound.send(|to, batch, body| network.send(to, batch, body));
     }
 
-    /// Makes the round's log writes durable, and starts pending removals and rebuilds.
-    fn sync(&mut self, now: Instant) {
-        self.sync_log(now);
-        self.start_rebuilds(now);
-    }
-
-    fn sync_log(&mut self, now: Instant) {
-        if self.writes.is_empty() {
-            return;
-        }
-        let writes = std::mem::take(&mut self.writes);
-        let synced = std::mem::take(&mut self.synced);
-        let mut error = match self.store.write(&writes) {
-            Ok(()) => {
-                self.batch_until = clock::now() + batching_delay(&writes);
-                for (shard, op) in synced {
-                    self.notify(shard, ReplicaEvent::Synced { op }, now);
-                }
-                return;
-            }
-            Err(error) => error,
-        };
-        // Every replica in the batch fails, even if only one caused the error, because the log must
-        // not have gaps.
-        if matches!(error, StoreError::InvalidRequest(_)) {
-            error = StoreError::Log(error.to_string());
-        }
-        let mut shards: Vec<ShardId> = synced.into_iter().map(|(shard, _)| shard).collect();
-        shards.dedup();
-        for shard in shards {
-            self.fail_replica(shard, &error, now);
-        }
-    }
-
     /// A primary replays its log only once it has a quorum, for which it may need the importer.
     fn unreplayed_data(&self, lacks_quorum: bool) -> UnreplayedData {
         if lacks_quorum && self.ports.consensus.cluster_version().allows(PROTOCOL_0_4) {
@@ -341,7 +332,9 @@ impl ShardDriver {
     ) -> Option<PendingOp> {
         let hosted = self.replicas.get_mut(&shard)?;
         let ticket = hosted.ops.issue_ticket(logged);
-        hosted.dirty = true;
+        if !std::mem::replace(&mut hosted.dirty, true) {
+            self.dirty.push(shard);
+        }
         match hosted.replica.write(ticket, body.clone()) {
             Ok(seq) => {
                 let record = store::ShardRecord { epoch: 0, seq, body };
@@ -352,21 +345,6 @@ impl ShardDriver {
             }
             Err(_) => hosted.ops.cancel_ticket(ticket),
         }
-    }
-}
-
-/// How long to delay the next batch so that it grows: about as long as the replicas need for the
-/// records just logged. A single writer is not delayed.
-fn batching_delay(writes: &[LogWrite]) -> Duration {
-    let records = writes.iter().map(|write| match write {
-        LogWrite::Append(_, records) => records.len(),
-        LogWrite::Truncate(..) => 0,
-    });
-    let records = u32::try_from(records.sum::<usize>()).unwrap_or(u32::MAX);
-    if records < MIN_RECORDS_TO_DELAY {
-        Duration::ZERO
-    } else {
-        DELAY_PER_RECORD.saturating_mul(records).min(MAX_BATCHING_DELAY)
     }
 }
 

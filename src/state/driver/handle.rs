@@ -20,8 +20,10 @@ use super::hosted_replica::PrimaryHistory;
 use super::listing::ValuePage;
 use super::own_writes::OwnWrites;
 use super::pending_ops::{OpReplyTarget, PendingOp};
+use super::read_signal::ReadSignal;
 use super::rebuild::RebuildResult;
 use super::row_ops::RowPage;
+use crate::attempts::is_write;
 use crate::replica::ProposalOutcome;
 use crate::store::{CheckpointSummary, ShardStore, StoreError};
 
@@ -79,6 +81,15 @@ pub enum ShardInput {
 }
 
 impl ShardInput {
+    /// Whether it can be handled while a commit is in flight, and so may overtake other inputs.
+    pub(super) fn is_read(&self) -> bool {
+        match self {
+            Self::Op(op) => !is_write(&op.request.op),
+            Self::List(..) | Self::ListRows(..) | Self::Usage(..) => true,
+            _ => false,
+        }
+    }
+
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Op(op) => op.body.len(),
@@ -91,6 +102,7 @@ impl ShardInput {
 /// The state that the driver shares with its handles. It survives restarts of the driver.
 pub struct ShardDriverShared {
     inbox: SyncSender<ShardInput>,
+    pub(super) read_signal: ReadSignal,
     /// The total payload of the queued inputs.
     pub(super) queued_bytes: Arc<ByteBudget>,
     /// The epoch in which this node serves each shard; 0 where it does not.
@@ -123,6 +135,7 @@ impl ShardDriverShared {
         let (failure, history) = (OnceLock::new(), PrimaryHistory::default());
         Arc::new(Self {
             inbox,
+            read_signal: ReadSignal::default(),
             queued_bytes,
             serving,
             spare_metadata: AtomicU64::new(u64::MAX),
@@ -149,7 +162,12 @@ impl ShardDriverShared {
         }
         #[cfg(test)]
         self.input_queued.notify_one();
-        self.inbox.try_send(input).map_err(|error| {
+        let is_read = input.is_read();
+        let sent = self.inbox.try_send(input);
+        if is_read {
+            self.read_signal.raise();
+        }
+        sent.map_err(|error| {
             self.queued_bytes.release(bytes);
             match error {
                 TrySendError::Full(input) | TrySendError::Disconnected(input) => input,

@@ -37,7 +37,7 @@ impl HostedReplica {
             replica,
             primary_epoch: None,
             ops,
-            dirty: true,
+            dirty: false,
             failed_since_flush: false,
             has_full_disk: false,
             backoff: ReplicaBackoff::default(),

@@ -1,10 +1,11 @@
-//! The thread that drives this node's shard replicas: it passes events to them and performs their
-//! effects. All shards share one thread, so that their log writes share an fsync (group commit) and
+//! The driver of this node's shard replicas: it passes events to them and performs their
+//! effects. All shards share one driver, so that their log writes share an fsync (group commit) and
 //! the events of each shard are totally ordered.
 //!
 //! | Modules | Purpose |
 //! |---|---|
 //! | `handle` | The inbox, and the state that is shared with other threads |
+//! | `threads`, `group_commit`, `read_signal`, `held_inputs` | Log writes, and the reads that overtake them |
 //! | `actor`, `watchers`, `metrics` | Supervision, changes in the cluster, and gauges |
 //! | `effects`, `apply`, `rebuild`, `hosted_replica` | The work that the replicas request |
 //! | `primary_ops`, `pending_ops`, `row_ops` | Operations at the primary |
@@ -23,8 +24,10 @@ mod departure;
 mod effects;
 mod export_pacer;
 mod exports;
+mod group_commit;
 mod handle;
 pub mod health;
+mod held_inputs;
 mod hosted_replica;
 mod listing;
 mod metadata_account;
@@ -36,17 +39,19 @@ pub(crate) mod pending_ops;
 mod primary_ops;
 pub(crate) mod quota;
 mod read_leases;
+mod read_signal;
 mod rebuild;
 mod recovery;
 mod retry_backoff;
 pub(crate) mod row_ops;
 #[cfg(test)]
 mod tests;
+mod threads;
 pub(crate) mod watchers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
+use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, Instant};
 
 use faasm_config::StateOptions;
@@ -60,9 +65,11 @@ use parking_lot::Mutex;
 
 use self::apply::PendingApplies;
 use self::export_pacer::ExportPacer;
+use self::group_commit::GroupCommit;
 pub use self::handle::{
     CheckpointOutcome, ShardDriverGeneration, ShardDriverHandle, ShardDriverShared, ShardInput,
 };
+use self::held_inputs::HeldInputs;
 use self::hosted_replica::HostedReplica;
 use self::metadata_account::MetadataAccount;
 use self::metadata_limit::MetadataCharge;
@@ -160,11 +167,19 @@ pub struct ShardDriver {
     pub(super) user_bytes: u64,
     pub(super) file_size_limit: Option<FileSizeLimit>,
     pub(super) replicas: BTreeMap<ShardId, HostedReplica>,
+    /// The replicas to flush in the next round.
+    dirty: Vec<ShardId>,
     pub(super) table: Arc<ShardTable>,
     /// The log writes of the next group commit.
     pub(super) writes: Vec<LogWrite>,
     /// The operation numbers to report to the replicas once `writes` are durable.
     pub(super) synced: Vec<(ShardId, u64)>,
+    commit: Option<GroupCommit>,
+    /// The effects of this round that wait for its commit.
+    after_sync: Vec<(ShardId, Vec<ReplicaEffect>)>,
+    /// The rounds that may start before the driver returns to its inbox.
+    rounds_left: usize,
+    held: HeldInputs,
     /// The replicas that have committed records to apply.
     pub(super) applying: BTreeMap<ShardId, PendingApplies>,
     pub(super) apply_next: ShardId,
@@ -210,6 +225,7 @@ impl ShardDriver {
             incarnation: setup.incarnation,
             store,
             ports: setup.ports,
+            held: HeldInputs::new(setup.shared.queued_bytes.clone()),
             shared: setup.shared,
             user_bytes: setup.user_bytes,
             file_size_limit: FileSizeLimit::current(),
@@ -217,6 +233,10 @@ impl ShardDriver {
             table: Arc::new(ShardTable::default()),
             writes: Vec::new(),
             synced: Vec::new(),
+            dirty: Vec::new(),
+            commit: None,
+            after_sync: Vec::new(),
+            rounds_left: 0,
             applying: BTreeMap::new(),
             apply_next: ShardId(0),
             apply_after_acks: Vec::new(),
@@ -241,48 +261,66 @@ impl ShardDriver {
         }
     }
 
-    /// Runs until the driver is stopped.
-    pub fn run(mut self) {
-        while !self.shared.stopped() {
-            let input = self.inbox.lock().recv_timeout(clock::remaining(self.next_turn()));
-            match input {
-                Ok(input) => {
-                    std::thread::sleep(clock::remaining(self.batch_until));
-                    self.turn(Some(input));
-                }
-                Err(RecvTimeoutError::Timeout) => self.turn(None),
-                Err(RecvTimeoutError::Disconnected) => return,
-            }
-        }
-        self.shut_down();
-    }
-
     /// When the next turn is due if no input arrives.
     pub fn next_turn(&self) -> Instant {
-        if self.has_more_effects || !self.applying.is_empty() {
+        if self.has_more_effects || !self.applying.is_empty() || !self.held.is_empty() {
             self.started_at
         } else {
             self.exports.next_due().map_or(self.next_tick, |due| due.min(self.next_tick))
         }
     }
 
-    /// Handles `first` and the inputs behind it, and performs their effects.
-    pub fn turn(&mut self, first: Option<ShardInput>) {
-        if let Some(input) = first {
-            self.handle_batch(input);
-        }
-        let now = clock::now();
-        if now >= self.next_tick {
-            self.next_tick = now + TICK;
-            self.tick(now);
-        }
-        self.continue_applying(now);
-        self.has_more_effects = self.run_effects(now);
-        self.has_more_effects |= self.apply_on_followers(now);
+    /// Whether the next turn starts a batch with inputs that were held back.
+    fn starts_with_held_input(&self) -> bool {
+        !self.is_in_round() && !self.held.is_empty()
     }
 
-    pub fn shut_down(self) {
+    /// Continues the current round, or else handles a batch of inputs and starts the next one. The
+    /// caller may have `taken` the first input of the inbox.
+    pub fn turn(&mut self, taken: Option<ShardInput>) {
+        if let Some(input) = taken {
+            self.held.push(input);
+        }
+        if self.is_in_round() {
+            let now = clock::now();
+            self.complete_commit(now);
+            self.has_more_effects = self.continue_effects(now);
+        } else {
+            if let Some(input) = self.held.pop() {
+                self.handle_batch(input);
+            }
+            let now = clock::now();
+            if now >= self.next_tick {
+                self.next_tick = now + TICK;
+                self.tick(now);
+            }
+            self.continue_applying(now);
+            self.has_more_effects = self.run_effects(now);
+        }
+        if !self.is_in_round() {
+            self.has_more_effects |= self.apply_on_followers(clock::now());
+        }
+    }
+
+    /// Handles the reads in the inbox while a commit is pending, and holds back the other inputs.
+    pub fn serve_reads(&mut self) {
+        let now = clock::now();
+        for _ in 0..INBOX_CAPACITY {
+            if self.commit.is_none() || self.held.len() >= INBOX_CAPACITY {
+                return;
+            }
+            let Ok(input) = self.inbox.lock().try_recv() else { return };
+            if input.is_read() {
+                self.handle_input(input, now);
+            } else {
+                self.held.push(input);
+            }
+        }
+    }
+
+    pub fn shut_down(mut self) {
         self.shared.stop_serving();
+        self.complete_commit(clock::now());
         // A final checkpoint leaves little to replay at the next start.
         if self.failed.is_none()
             && !self.store.is_temporary()
@@ -299,16 +337,16 @@ impl ShardDriver {
         for count in 1.. {
             let Some(input) = next.take() else { return };
             bytes += input.bytes();
-            self.shared.queued_bytes.release(input.bytes() as u64);
             self.handle_input(input, now);
             if count >= MAX_BATCH_INPUTS || bytes >= MAX_BATCH_BYTES {
                 return;
             }
-            next = self.inbox.lock().try_recv().ok();
+            next = self.held.pop().or_else(|| self.inbox.lock().try_recv().ok());
         }
     }
 
     fn handle_input(&mut self, input: ShardInput, now: Instant) {
+        self.shared.queued_bytes.release(input.bytes() as u64);
         match input {
             ShardInput::Op(op) => self.handle_op(*op, now),
             ShardInput::List(list, reply) => self.list(list, reply),
@@ -382,7 +420,9 @@ impl ShardDriver {
     /// Passes an event to the shard's replica, if this node has one.
     pub(super) fn notify(&mut self, shard: ShardId, event: ReplicaEvent, now: Instant) {
         let Some(hosted) = self.replicas.get_mut(&shard) else { return };
-        hosted.dirty = true;
+        if !std::mem::replace(&mut hosted.dirty, true) {
+            self.dirty.push(shard);
+        }
         if let Err(error) = hosted.replica.handle(now, event) {
             tracing::warn!(%shard, %error, "received an invalid message from another replica");
         }

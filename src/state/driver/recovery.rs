@@ -35,6 +35,7 @@ impl ShardDriver {
         }
         hosted.is_damaged = opened.damage.is_some();
         self.replicas.insert(shard, hosted);
+        self.dirty.push(shard);
         if let Some(reason) = self.failed.clone() {
             self.notify(shard, ReplicaEvent::Failed(reason), now);
         } else if let Err(error) = loaded {
@@ -44,6 +45,8 @@ impl ShardDriver {
 
     /// Takes a failed replica out of service.
     pub(super) fn fail_replica(&mut self, shard: ShardId, error: &StoreError, now: Instant) {
+        // The replica may be reloaded, for which its log must be at rest.
+        self.complete_commit(now);
         let reason = error.to_string();
         if let StoreError::Log(_) = error {
             if self.failed.is_none() {

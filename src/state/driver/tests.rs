@@ -61,7 +61,13 @@ impl Follower {
 
     /// Performs all effects, and returns the last record in the store.
     fn settle(&mut self) -> u64 {
-        assert!(!self.driver.run_effects(Instant::now()), "effects remain");
+        let now = Instant::now();
+        let mut has_more = self.driver.run_effects(now);
+        while self.driver.is_in_round() {
+            self.driver.complete_commit(now);
+            has_more = self.driver.continue_effects(now);
+        }
+        assert!(!has_more, "effects remain");
         assert_eq!(self.driver.failed, None, "the node would stop");
         self.driver.store.shard_status(SHARD).unwrap().last
     }
@@ -129,6 +135,7 @@ async fn nothing_is_logged_after_a_group_commit_has_failed() {
     driver.fail_replica(ShardId(0), &StoreError::Log("an append was invalid".into()), now);
     effects.into_iter().for_each(|effect| driver.run_effect(SHARD, effect, now));
     driver.run_effects(now);
+    driver.complete_commit(now);
     assert_eq!(driver.store.shard_status(SHARD).unwrap().last, 0);
 
     driver.resume(SHARD, now);

@@ -229,8 +229,11 @@ impl SimNode {
         let executor = &self.cluster.executor;
         let mut driver = ShardDriver::new(setup, store);
         while !shared.stopped() {
-            let input = inbox.lock().try_recv().ok();
-            if input.is_none() && clock::now() < driver.next_turn() {
+            let commit = driver.pending_commit();
+            let input = if commit.is_some() { None } else { inbox.lock().try_recv().ok() };
+            if let Some(commit) = commit {
+                self.perform_commit(&mut driver, || drop(commit.perform())).await;
+            } else if input.is_none() && clock::now() < driver.next_turn() {
                 let _elapsed =
                     timeout_at(clock::at(driver.next_turn()), shared.input_queued.notified()).await;
                 continue;
@@ -252,6 +255,17 @@ impl SimNode {
         }
         driver.shut_down();
         self.exit(None);
+    }
+
+    /// Reads arrive both before and after the writes have reached the disk.
+    async fn perform_commit(&self, driver: &mut ShardDriver, perform: impl FnOnce()) {
+        let latency = self.status.lock().disk_latency;
+        self.cluster.executor.delay(latency / 2).await;
+        driver.serve_reads();
+        perform();
+        self.cluster.executor.delay(latency.div_ceil(2)).await;
+        yield_now().await;
+        driver.serve_reads();
     }
 }
 

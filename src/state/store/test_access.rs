@@ -42,3 +42,10 @@ impl ShardStore {
         Some((values.applied, values.digest().filter(|_| is_exact)?))
     }
 }
+
+impl ShardStore {
+    /// Makes every commit wait, like a slow disk, until the result is dropped.
+    pub fn stall_commits(&self) -> impl Drop {
+        self.writer.lock()
+    }
+}
