@@ -109,8 +109,9 @@ async fn write_stripe(
     range: Range<u64>,
 ) -> Result<BulkStream, i32> {
     let Some(payload) = &pending.payload else { return Err(c::MPI_ERR_INTERN) };
-    for offset in range.clone().step_by(FRAGMENT_BYTES as usize) {
-        let packed = payload.pack(offset, FRAGMENT_BYTES.min(range.end - offset));
+    let step = stripe.bytes_per_poll();
+    for offset in range.clone().step_by(step as usize) {
+        let packed = payload.pack(offset, step.min(range.end - offset));
         let fragment = packed.map_err(|error| error.class().unwrap_or(c::MPI_ERR_BUFFER))?;
         let written = tokio::time::timeout(STALL_TIMEOUT, stripe.send.write_chunk(fragment)).await;
         if !matches!(written, Ok(Ok(()))) {

@@ -8,7 +8,7 @@ use super::{MemorySpan, ReceiveTarget, RequestStatus, SendPayload};
 use crate::constants as c;
 use crate::error::{MpiError, Result};
 
-/// The number of bytes that are packed at a time, for a stream or a non-contiguous datatype.
+/// The number of bytes that are packed at a time, for a non-contiguous datatype.
 pub const FRAGMENT_BYTES: u64 = 256 << 10;
 /// The largest payload that may be copied into host memory.
 const MAX_HOST_PAYLOAD: u64 = 1 << 30;

@@ -16,6 +16,8 @@ use crate::executor::DataPlaneExecutor;
 
 /// A stripe has at least this size, so that it is worth waking another thread on both nodes.
 pub(crate) const MIN_STRIPE_BYTES: u64 = 256 << 10;
+/// quinn's `MAX_TRANSMIT_DATAGRAMS`, plus a margin that keeps its transmissions full.
+const PACKETS_PER_POLL: u64 = 22;
 
 /// The sending half of a [`BulkStream`].
 pub type BulkSender = SendStream;
@@ -51,6 +53,12 @@ impl BulkStream {
         let mut stripes = stripes.into_iter();
         let first = stripes.next().expect("a transfer has at least one stripe");
         Self { others: stripes.collect(), ..first }
+    }
+
+    /// The bytes that the connection transmits each time it is polled. A sender that prepares as
+    /// many between two yields keeps them in the cache until they are copied into packets.
+    pub fn bytes_per_poll(&self) -> u64 {
+        PACKETS_PER_POLL * u64::from(self.connection.conn.stats().path.current_mtu)
     }
 
     /// Divides `0..len` into consecutive ranges, one for each stripe, and runs a task for each on

@@ -5,11 +5,11 @@
 use std::sync::Arc;
 
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
-use rustls::RootCertStore;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::CryptoProvider;
 use rustls::server::WebPkiClientVerifier;
+use rustls::{CipherSuite, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
@@ -85,7 +85,12 @@ fn server(
 }
 
 fn provider() -> Arc<CryptoProvider> {
-    Arc::new(faasm_util::tls::crypto_provider())
+    let mut provider = faasm_util::tls::crypto_provider();
+    // QUIC's own default takes a fifth less time than AES-256, which rustls prefers.
+    provider
+        .cipher_suites
+        .sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    Arc::new(provider)
 }
 
 fn roots(identity: &NodeIdentity) -> Result<RootCertStore, IdentityError> {
