@@ -283,6 +283,8 @@ impl Calls {
         }
         let is_listed = parent.on_child_completed(&spec, &outcome);
         self.recent_outcomes.lock().push(&spec, &outcome, is_listed, clock::now());
+        // The parent has added these to its totals, and may keep the outcome for long.
+        outcome.work = Vec::new();
         outcome.children = None;
         // The log may share its buffer with a small output.
         if let (CallPayload::InMemory(output), 1..=INLINE_MAX, 1..) =
