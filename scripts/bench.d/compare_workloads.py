@@ -80,6 +80,10 @@ def local(cluster: BuildCluster) -> Workloads:
     yield from requests("endpoint", next(it["url"] for it in functions if it.get("url")), 32)
 
 
+def pair(cluster: BuildCluster) -> Workloads:
+    yield from chained_calls(cluster, "two nodes: unpinned")
+
+
 def remote(cluster: BuildCluster) -> Workloads:
     yield from chained_calls(cluster, "remote", "--pin", "n2")
     yield from requests("durable call accepted", cluster.url("noop") + "?async", 256)
@@ -150,7 +154,8 @@ def mpi(cluster: BuildCluster) -> Workloads:
         yield f"MPI latency, {where} (µs)", partial(cluster.job, "mpi", "latency", 2, hosts)
         yield f"MPI transfer of 1 MB, {where} (µs)", reciprocal(cluster.job, "mpi", "bandwidth", 2, hosts)
         yield f"MPI put, {where} (µs)", partial(cluster.job, "mpi_rma", "put", 2, hosts)
-    for ranks, operation in ((2, "allreduce 1"), (2, "bcast 1"), (8, "barrier"), (8, "alltoall 131072")):
+    small = [(2, operation) for operation in ("barrier", "allreduce 1", "bcast 1", "allgather 2")]
+    for ranks, operation in (*small, (8, "barrier"), (8, "alltoall 131072")):
         yield f"MPI {operation}, {ranks} ranks (µs)", partial(cluster.job, "mpi", operation, ranks)
     yield "MPI collective write of 48 MiB (s)", partial(cluster.job, "mpi_io", "write_all 32768", 3, THREE_NODES)
     yield "conjugate gradients (s)", partial(cluster.job, "mpi_cg", "32 30")
@@ -167,5 +172,14 @@ def threads(cluster: BuildCluster) -> Workloads:
 # The number of nodes and the workloads of each part.
 PARTS = {
     part.__name__: (nodes, part)
-    for part, nodes in ((local, 1), (remote, 3), (scale, 5), (state, 3), (files, 3), (mpi, 3), (threads, 1))
+    for part, nodes in (
+        (local, 1),
+        (pair, 2),
+        (remote, 3),
+        (scale, 5),
+        (state, 3),
+        (files, 3),
+        (mpi, 3),
+        (threads, 1),
+    )
 }
