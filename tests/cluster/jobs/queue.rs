@@ -149,3 +149,26 @@ fn a_queued_job_fails_with_its_launcher_once_it_has_started_and_the_others_keep_
     assert_eq!(cluster.record(1, &started, "60s").error.unwrap().code, "FAASM_EHOSTLOST");
     assert!(waiting.iter().map(|call| finished(cluster, call).times.started_us).is_sorted());
 }
+
+#[test]
+fn the_files_beyond_the_output_of_a_detached_job_last_until_they_are_freed() {
+    let cluster = Processes::with_options(1, TWO_CORES);
+    let module = guest("mpi/occupy");
+    cluster.run_ok(&["upload", "alice/small", module.to_str().unwrap(), "--output", "64"]);
+    let mut submit = cluster.command(&["mpirun", "--detach", "-n", "1", "alice/small", "0"]);
+    let submitted = submit.current_dir(cluster.dir()).stdin(Stdio::null()).output().unwrap();
+    let call = String::from_utf8(submitted.stdout).unwrap().trim().to_owned();
+    finished(&cluster, &call);
+    let log = cluster.run_ok(&["logs", &call]);
+    assert!(log.contains("1 file left out can be fetched: result"), "{log}");
+
+    let saved = tempfile::tempdir().unwrap();
+    cluster.run_ok(&["output", &call, "--save", saved.path().to_str().unwrap()]);
+    assert_eq!(std::fs::read_to_string(saved.path().join("result")).unwrap(), "2\n");
+
+    let files = format!("/v1/calls/{call}/files");
+    assert_eq!(cluster.request(1, &format!("DELETE {files}"), b"").status, 200);
+    wait_for("the files are freed", LIMIT, || {
+        (!cluster.request(1, &format!("GET {files}"), b"").text().contains("result")).then_some(())
+    });
+}
