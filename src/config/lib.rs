@@ -254,7 +254,7 @@ pub struct FunctionOptions {
     /// faster. If false, all pages are returned to the kernel after each call.
     pub warm_pool: bool,
     /// Scales how long threads busy-poll before they sleep, from 0 to 1000; at 100 they poll for up
-    /// to 250 µs. A lower value saves CPU time, and increases the latency of remote calls and MPI
+    /// to 16 times the cost of a wake-up. A lower value saves CPU time, and increases the latency of remote calls and MPI
     /// messages. 0 turns busy-polling off.
     pub busy_poll_percent: u32,
 }
