@@ -1,5 +1,6 @@
 //! The cryptography of all TLS and QUIC connections.
 
+use rustls::NamedGroup;
 use rustls::crypto::CryptoProvider;
 
 /// The algorithms of *ring*.
@@ -8,5 +9,8 @@ use rustls::crypto::CryptoProvider;
     reason = "it lacks post-quantum algorithms, but aws-lc takes minutes to build"
 )]
 pub fn crypto_provider() -> CryptoProvider {
-    rustls::crypto::ring::default_provider()
+    let mut provider = rustls::crypto::ring::default_provider();
+    // rustls prefers P-384, which *ring* computes many times more slowly.
+    provider.kx_groups.sort_by_key(|group| group.name() != NamedGroup::X25519);
+    provider
 }
