@@ -49,7 +49,7 @@ impl Calls {
         let times = CallTimes { accepted_us: live.accepted_us, ..task.times };
         let own_work = live.spec.role.job().is_none().then(|| {
             let busy_us = times.ended_us.saturating_sub(times.started_us);
-            if matches!(live.spec.role, CallRole::Plain) && times.started_us > 0 {
+            if matches!(live.spec.role, CallRole::Plain) && task.result.is_ok() {
                 live.spec.usage.record_duration(Duration::from_micros(busy_us));
             }
             FunctionWork { node, function: live.spec.label(), calls: 1, busy_us }

@@ -1,4 +1,4 @@
-//! Keeps calls on their origin if they take less time than forwarding them would.
+//! Checks that calls which stay on their origin, because they should be brief, really are.
 //!
 //! The durations of a function's earlier calls are only a prediction, and the origin's cores may be
 //! taken. A batch therefore stays only while its queue moves quickly, and otherwise spreads as any
@@ -6,11 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use faasm_wire::function::PlacementPolicy;
-
-use super::batch::{BatchKind, CallBatch};
-use super::{PlacementState, TIMER_PERIOD};
-use crate::requirements::CallRequirements;
+use super::TIMER_PERIOD;
 
 /// A queue is slow if its calls start here at longer intervals than this.
 const MAX_START_INTERVAL: Duration = Duration::from_micros(250);
@@ -20,7 +16,7 @@ pub(super) struct LocalRate {
     since: Instant,
     starts: u32,
     /// The result of the last complete period.
-    is_slow: bool,
+    pub is_slow: bool,
 }
 
 impl LocalRate {
@@ -45,19 +41,5 @@ impl LocalRate {
             self.is_slow = MAX_START_INTERVAL.saturating_mul(self.starts) < elapsed;
             self.restart(now);
         }
-    }
-}
-
-impl<T> PlacementState<T> {
-    /// Whether a call should wait for this node although another one has a free core.
-    pub(super) fn keeps_brief_call(&self, batch: &CallBatch<T>, call: &CallRequirements) -> bool {
-        call.function.is_brief()
-            && !batch.local_rate.is_slow
-            && batch.kind == BatchKind::Paced
-            && call.constraints.policy == PlacementPolicy::BinPack
-            && call.constraints.allows(self.me)
-            && call.near.is_none()
-            && !call.has_reservation()
-            && !self.conditions.draining
     }
 }

@@ -98,6 +98,18 @@ impl<T> PlacementState<T> {
         .then(|| self.start(call, None, choice, remote).ticket())
     }
 
+    /// Whether a call should wait for this node although another one has a free core.
+    pub(super) fn keeps_brief_call(&self, batch: &CallBatch<T>, call: &CallRequirements) -> bool {
+        call.function.is_brief()
+            && !batch.local_rate.is_slow
+            && batch.kind == BatchKind::Paced
+            && call.constraints.policy == PlacementPolicy::BinPack
+            && call.constraints.allows(self.me)
+            && call.near.is_none()
+            && !call.has_reservation()
+            && !self.conditions.draining
+    }
+
     /// The position of a batch's next call that can start, and its node.
     pub(super) fn choose_queued(&self, batch: &CallBatch<T>) -> Option<(i64, NodeChoice)> {
         let (position, head, since) = batch.head()?;
@@ -185,7 +197,7 @@ impl<'a, T> NodeSearch<'a, T> {
     fn is_within_window(&self, node: &NodeCandidate) -> bool {
         let batch = self.batch;
         let applies = batch.kind == BatchKind::Paced
-            && self.may_move
+            && batch.movable
             && self.call.cpus.is_none()
             && batch.last_short_call.is_none()
             && !self.state.views.is_empty();

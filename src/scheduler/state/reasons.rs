@@ -107,7 +107,12 @@ impl<T> PlacementState<T> {
     pub fn demand(&self) -> NodeDemand {
         let mut waiting = WaitReason::ALL.map(UnmetDemand::none);
         for batch in self.backlog.values().map(|key| &*self.batches[key]) {
-            let (position, ..) = batch.head().expect("a batch in the backlog has a queued call");
+            let (position, head, _) =
+                batch.head().expect("a batch in the backlog has a queued call");
+            // Another node would get none of these calls.
+            if batch.movable && self.keeps_brief_call(batch, &head.requirements) {
+                continue;
+            }
             let (reason, claim, _) = self.diagnose(batch, position);
             let (sum, calls) = (&mut waiting[reason as usize], batch.queue.len() as u64);
             sum.calls += calls;

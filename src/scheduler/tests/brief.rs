@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{ScriptedNode, batch_call};
-use crate::CallRequirements;
+use crate::{BlockedOn, CallRequirements, CallSignal};
 
 /// A call of a function whose last calls took these times, in microseconds.
 fn call_after(durations: impl IntoIterator<Item = u64>) -> CallRequirements {
@@ -66,4 +66,17 @@ fn a_brief_call_leaves_a_node_that_may_not_run_it() {
     node.state.conditions.draining = true;
     node.submit(1, &call_after([5; 200]));
     assert_eq!(node.nodes(), [2]);
+}
+
+#[test]
+fn calls_that_block_before_they_compute_spread_despite_a_brief_history() {
+    let mut node = node_with_peer();
+    node.submit(100, &call_after([5; 200]));
+    for id in node.ids() {
+        node.signal(id, CallSignal::Blocked(BlockedOn::Other));
+    }
+    assert_eq!(node.nodes(), [1, 1]);
+    assert!(node.state.demand().waiting.iter().all(|waiting| waiting.calls == 0));
+    node.advance_ms(5);
+    assert_eq!(node.nodes(), [1, 1, 2, 2]);
 }
