@@ -3,19 +3,17 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use faasm_util::budget::ByteBudget;
-
-use super::ShardInput;
+use super::{ShardDriverShared, ShardInput};
 
 /// Inputs in the order of their arrival. They still count towards the limit on queued bytes.
 pub struct HeldInputs {
     inputs: VecDeque<ShardInput>,
-    queued_bytes: Arc<ByteBudget>,
+    shared: Arc<ShardDriverShared>,
 }
 
 impl HeldInputs {
-    pub fn new(queued_bytes: Arc<ByteBudget>) -> Self {
-        Self { inputs: VecDeque::new(), queued_bytes }
+    pub fn new(shared: Arc<ShardDriverShared>) -> Self {
+        Self { inputs: VecDeque::new(), shared }
     }
 
     pub fn len(&self) -> usize {
@@ -37,8 +35,12 @@ impl HeldInputs {
 }
 
 impl Drop for HeldInputs {
-    /// The budget outlives a driver that panics.
+    /// The inbox outlives a driver that panics, so the inputs return there for the next one.
     fn drop(&mut self) {
-        self.queued_bytes.release(self.inputs.iter().map(|input| input.bytes() as u64).sum());
+        for input in self.inputs.drain(..) {
+            self.shared.queued_bytes.release(input.bytes() as u64);
+            // Like any input that meets a full inbox, it is dropped, which fails its request.
+            let _ = self.shared.try_enqueue(input);
+        }
     }
 }

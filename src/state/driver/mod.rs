@@ -88,6 +88,8 @@ use crate::store::{LogWrite, ShardStore, StoreOptions};
 const INBOX_CAPACITY: usize = 16_384;
 /// The maximum number of inputs that are handled before their effects are performed.
 const MAX_BATCH_INPUTS: usize = 1_024;
+/// The same for the inputs that may delay the start of a commit, or the effects behind it.
+const MAX_INPUTS_BESIDE_COMMIT: usize = 64;
 /// A batch also ends once its payloads reach this size, because they are synced together.
 const MAX_BATCH_BYTES: usize = 4 << 20;
 /// How often to run maintenance, such as expiring staged bytes and starting checkpoints.
@@ -225,7 +227,7 @@ impl ShardDriver {
             incarnation: setup.incarnation,
             store,
             ports: setup.ports,
-            held: HeldInputs::new(setup.shared.queued_bytes.clone()),
+            held: HeldInputs::new(setup.shared.clone()),
             shared: setup.shared,
             user_bytes: setup.user_bytes,
             file_size_limit: FileSizeLimit::current(),
@@ -302,25 +304,29 @@ impl ShardDriver {
         }
     }
 
-    /// Handles the reads in the inbox while a commit is pending, and holds back the other inputs.
-    pub fn serve_reads(&mut self) {
-        let now = clock::now();
-        for _ in 0..INBOX_CAPACITY {
+    /// Handles some reads of the inbox while a commit is pending, and holds back the other inputs.
+    /// Returns whether more may be waiting.
+    pub fn serve_reads(&mut self) -> bool {
+        for _ in 0..MAX_INPUTS_BESIDE_COMMIT {
             if self.commit.is_none() || self.held.len() >= INBOX_CAPACITY {
-                return;
+                return false;
             }
-            let Ok(input) = self.inbox.lock().try_recv() else { return };
+            let Ok(input) = self.inbox.lock().try_recv() else { return false };
             if input.is_read() {
-                self.handle_input(input, now);
+                self.handle_input(input);
             } else {
                 self.held.push(input);
             }
         }
+        true
     }
 
     pub fn shut_down(mut self) {
+        // The writes of the current round get their replies.
+        while self.is_in_round() {
+            self.turn(None);
+        }
         self.shared.stop_serving();
-        self.complete_commit(clock::now());
         // A final checkpoint leaves little to replay at the next start.
         if self.failed.is_none()
             && !self.store.is_temporary()
@@ -331,13 +337,12 @@ impl ShardDriver {
     }
 
     fn handle_batch(&mut self, first: ShardInput) {
-        let now = clock::now();
         let mut bytes = 0;
         let mut next = Some(first);
         for count in 1.. {
             let Some(input) = next.take() else { return };
             bytes += input.bytes();
-            self.handle_input(input, now);
+            self.handle_input(input);
             if count >= MAX_BATCH_INPUTS || bytes >= MAX_BATCH_BYTES {
                 return;
             }
@@ -345,7 +350,9 @@ impl ShardDriver {
         }
     }
 
-    fn handle_input(&mut self, input: ShardInput, now: Instant) {
+    fn handle_input(&mut self, input: ShardInput) {
+        // Each input has its own time, because a read lease must not start before its request was sent.
+        let now = clock::now();
         self.shared.queued_bytes.release(input.bytes() as u64);
         match input {
             ShardInput::Op(op) => self.handle_op(*op, now),

@@ -36,7 +36,9 @@ impl ShardDriver {
             let _close = CloseOnDrop(signal);
             let serve = || {
                 while signal.wait() {
-                    driver.lock().expect(POISONED).serve_reads();
+                    if driver.lock().expect(POISONED).serve_reads() {
+                        signal.raise();
+                    }
                 }
             };
             if let Err(error) = Builder::new().name("shards-read".into()).spawn_scoped(scope, serve)
@@ -55,7 +57,9 @@ fn run_turn(lock: &Mutex<ShardDriver>, signal: &ReadSignal) -> bool {
     if let Some(commit) = driver.pending_commit() {
         signal.set_armed(true);
         // These arrived before the signal was armed.
-        driver.serve_reads();
+        if driver.serve_reads() {
+            signal.raise();
+        }
         drop(driver);
         commit.perform();
         signal.set_armed(false);
