@@ -13,8 +13,8 @@ pub trait FileTrees: Send + Sync {
     /// The files of one attempt of a job, which exist until
     /// [`delete_job_tree`](Self::delete_job_tree).
     fn job_tree(&self, user: &Name, job: CallId, attempt: u32) -> Arc<TreeMount>;
-    /// Drops the tree of an attempt, and deletes its storage if it had files.
-    fn delete_job_tree(&self, user: &Name, job: (CallId, u32), had_files: bool);
+    /// Drops the tree of an attempt, and deletes its storage if `deletes_files` is set.
+    fn delete_job_tree(&self, user: &Name, job: (CallId, u32), deletes_files: bool);
     /// The files of one attempt of a job with [checkpoints](crate::TreeCheckpoints). They are
     /// deleted together with the job's images.
     fn checkpointed_tree(&self, user: &Name, job: CallId, attempt: u32) -> Arc<TreeMount>;

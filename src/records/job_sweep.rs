@@ -50,16 +50,18 @@ impl Records {
         }
     }
 
-    /// Deletes the files that a completed job with checkpoints keeps beside its output, and its last
-    /// checkpoint, which needs them.
+    /// Deletes the files that a completed job keeps beside its output, and its last checkpoint, which
+    /// needs them.
     pub async fn delete_job_files(&self, call: CallId) -> Result<(), CallError> {
         let record = self.record(call).await?;
         let row = self.rows.get(call).await?.filter(|(row, _)| row.is_completed());
-        let (Some(history), Some((row, _)), Some(store)) =
-            (record.details.checkpoints, row, self.jobs.store())
-        else {
-            let detail = "the call is not a completed job";
+        let is_job = record.job.is_some() || record.details.checkpoints.is_some();
+        let (true, Some((row, _)), Some(store)) = (is_job, row, self.jobs.store()) else {
+            let detail = "the call is not a completed job that was detached or had checkpoints";
             return Err(CallError::new(Errno::Inval, detail));
+        };
+        let Some(history) = record.details.checkpoints else {
+            return Ok(store.delete_images_and_files(&store.job(&row.user, call)).await?);
         };
         history.check_not_continued()?;
         let job = store.job(&row.user, history.storage.unwrap_or(call));

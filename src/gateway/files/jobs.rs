@@ -170,14 +170,7 @@ pub async fn delete_all(
     CallPath(call): CallPath,
     _: EmptyQuery,
 ) -> HandlerResult {
-    let record = gateway.handles.records.record(call).await?;
-    match &record.job {
-        Some(job) if record.details.checkpoints.is_none() && record.result.is_some() => {
-            let user = Name::new(&record.user)?;
-            gateway.handles.files.delete_job_tree(&user, (call, job.attempt), true);
-        }
-        _ => gateway.handles.records.delete_job_files(call).await?,
-    }
+    gateway.handles.records.delete_job_files(call).await?;
     state::json_ok(&DeletedView { deleted: call.to_string() })
 }
 

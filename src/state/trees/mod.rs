@@ -176,10 +176,10 @@ impl FileTrees for StateTrees {
         })
     }
 
-    fn delete_job_tree(&self, user: &Name, (job, attempt): (CallId, u32), had_files: bool) {
+    fn delete_job_tree(&self, user: &Name, (job, attempt): (CallId, u32), deletes_files: bool) {
         let tree = job_tree_name(job, attempt);
         self.mounted.lock().remove(&(user.clone(), tree.clone()));
-        if had_files {
+        if deletes_files {
             let prefix = format!("{FILE_KEY_PREFIX}{tree}/");
             self.handle.spawn(delete_job_tree(self.state.clone(), user.to_string(), prefix));
         }

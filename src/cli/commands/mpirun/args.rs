@@ -32,7 +32,7 @@ After SIGTERM, a timeout or a failure, `faasm resume --from-checkpoint` continue
 SIGUSR1 and SIGUSR2 are forwarded to the ranks, and their handlers of SIGTERM get 5 seconds.
 
 Use --in-place or --save to download the files that the ranks wrote. Otherwise they stay on the
-cluster for 10 minutes, or for a day with checkpoints, and a message says how to download them.
+cluster for 10 minutes, or for a day with checkpoints or --detach. A message says how to get them.
 
 A job starts at once, even on cores that other jobs use. With --queue or --memory-per-rank it waits for
 its turn, and `faasm ps` says why. After --detach, `faasm logs` and `faasm output --save` get its results.
