@@ -104,6 +104,7 @@ use tracing::Instrument;
 pub use activity::WaitKind;
 pub use bridges::{CallbackArgument, CallbackValues};
 use delivery::{RunningTask, failure};
+pub use engine::supports_warm_pool;
 pub use faasm_rewrite::resumable::PollScope;
 pub use inspection::call::ThreadStack;
 pub use inspection::profile::ProfileSamples;

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use faasm_types::errno::CallError;
 use faasm_types::id::Name;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use wasmtime::{Global, Instance, Val};
 
 use super::memory::reset;
@@ -38,11 +39,13 @@ pub struct ReusableInstances {
     /// The most recently used one is last.
     kept: Mutex<Vec<KeptInstance>>,
     limit: usize,
+    /// Sweeps drop instances on its blocking threads.
+    control: Handle,
 }
 
 impl ReusableInstances {
-    pub fn new(pool_slots: usize) -> Arc<Self> {
-        Arc::new(Self { kept: Mutex::default(), limit: pool_slots / SLOT_DIVISOR })
+    pub fn new(pool_slots: usize, control: Handle) -> Arc<Self> {
+        Arc::new(Self { kept: Mutex::default(), limit: pool_slots / SLOT_DIVISOR, control })
     }
 
     /// Takes an instance of `module` that has last run a call of `user`.
@@ -71,7 +74,9 @@ impl ReusableInstances {
     pub fn sweep(&self) {
         let is_stale = |it: &mut KeptInstance| std::mem::replace(&mut it.is_stale, true);
         let stale: Vec<_> = self.kept.lock().extract_if(.., is_stale).collect();
-        drop(stale);
+        if !stale.is_empty() {
+            self.control.spawn_blocking(move || drop(stale));
+        }
     }
 
     /// Drops the instances whose last call does not satisfy `keep`.

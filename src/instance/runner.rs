@@ -116,13 +116,17 @@ impl InstanceRunner {
         if let Some(pause) = pause {
             pause.on_rank_exit();
         }
-        // Free the pool slot before reporting the outcome.
+        // Release what the call holds before reporting the outcome.
         let mut outputs = match (instances.instance.take(), instances.threads.take()) {
             (Some(mut wasm_instance), _) => {
                 let outputs = wasm_instance.take_outputs();
                 // An idle instance would keep address space from other calls.
                 let may_keep = result.is_ok() && self.address_space.is_none();
-                if may_keep && (wasm_instance.detach() || wasm_instance.detach_pooled()) {
+                // A large instance would be reset on this worker, after its memory was released.
+                let is_small = wasm_instance.private_memory() <= LARGE_MEMORY_BYTES;
+                if may_keep
+                    && (wasm_instance.detach() || (is_small && wasm_instance.detach_pooled()))
+                {
                     instances.instance = Some(wasm_instance);
                 } else {
                     self.tear_down(wasm_instance).await;

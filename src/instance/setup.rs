@@ -144,8 +144,9 @@ impl Functions {
         })
         .map_err(directory_error)?;
         let ticks = Arc::new(TickClock::default());
-        let reusable = ReusableInstances::new(slots);
-        let ticker = Ticker::start(ticks.clone(), count.clone(), reusable.clone())
+        let reusable = ReusableInstances::new(slots, control.clone());
+        let swept = reusable.clone();
+        let ticker = Ticker::start(ticks.clone(), count.clone(), move || swept.sweep())
             .map_err(FunctionStartError::Thread)?;
         let guests = guest_runtime(workers).map_err(FunctionStartError::Thread)?;
         faasm_telemetry::allocator::release_periodically(guests.handle(), &control);

@@ -9,7 +9,6 @@ use faasm_telemetry::allocator;
 
 use super::count::InstanceCount;
 use super::memory::native_stack;
-use super::reuse::ReusableInstances;
 use super::time_slicing::TickClock;
 
 /// The interval between ticks, which is a guest's time slice.
@@ -28,16 +27,17 @@ pub struct Ticker {
 }
 
 impl Ticker {
+    /// `sweep` drops the reusable instances that have been unused since its previous call.
     pub fn start(
         clock: Arc<TickClock>,
         count: Arc<InstanceCount>,
-        reusable: Arc<ReusableInstances>,
+        sweep: impl Fn() + Send + 'static,
     ) -> std::io::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = stop.clone();
         let handle = std::thread::Builder::new()
             .name("faasm-ticker".into())
-            .spawn(move || tick(&clock, &count, &reusable, &stopped))?;
+            .spawn(move || tick(&clock, &count, sweep, &stopped))?;
         Ok(Self { stop, thread: handle.thread().clone() })
     }
 }
@@ -49,7 +49,7 @@ impl Drop for Ticker {
     }
 }
 
-fn tick(clock: &TickClock, count: &InstanceCount, reusable: &ReusableInstances, stop: &AtomicBool) {
+fn tick(clock: &TickClock, count: &InstanceCount, sweep: impl Fn(), stop: &AtomicBool) {
     let mut idle = 0;
     let mut since_sweep = 0;
     while !(stop.load(Ordering::SeqCst) && count.live() == 0) {
@@ -60,11 +60,13 @@ fn tick(clock: &TickClock, count: &InstanceCount, reusable: &ReusableInstances, 
         allocator::note_activity();
         since_sweep += 1;
         if since_sweep >= SWEEP_TICKS {
-            reusable.sweep();
+            sweep();
             since_sweep = 0;
         }
         if idle >= IDLE_TICKS {
-            reusable.clear();
+            // The first sweep marks the instances, and the second drops them.
+            sweep();
+            sweep();
             count.park_while_idle(stop);
             idle = 0;
         }
@@ -78,8 +80,7 @@ mod tests {
     #[test]
     fn the_ticker_sleeps_without_instances_and_wakes_for_one() {
         let count = InstanceCount::new(1, 65_530);
-        let _ticker =
-            Ticker::start(Arc::default(), count.clone(), ReusableInstances::new(1)).unwrap();
+        let _ticker = Ticker::start(Arc::default(), count.clone(), || {}).unwrap();
         wait_until("the ticker parks", || count.parked.load(Ordering::SeqCst));
         assert!(count.try_acquire());
         assert!(!count.parked.load(Ordering::SeqCst));

@@ -25,6 +25,8 @@ pub struct ModuleProperties {
     pub uses_threads: bool,
     pub allows_warm_pool: bool,
     is_from_c: bool,
+    /// Whether its own exports claim that the host can reset all of its state.
+    has_snapshot_marker: bool,
     /// Whether it is the result of [`make_resumable`], whose passes must not be repeated.
     is_resumable: bool,
     /// Matters only while a module is made resumable.
@@ -46,6 +48,7 @@ type Pass = fn(&ModuleIndex<'_>, &mut ModuleProperties) -> Result<Option<Vec<u8>
 const INSPECT: Pass = |module, found| {
     // A malformed custom section does not make a module invalid.
     found.is_from_c = bridges::is_from_c(module).unwrap_or(false);
+    found.has_snapshot_marker = module.exports.iter().any(|it| it.name == snapshots::MARKER);
     found.uses_threads = module.imports_shared_memory();
     found.is_resumable = module.export(resumable::STATE_EXPORT, ExternalKind::Global).is_some();
     Ok(None)
@@ -82,7 +85,8 @@ const PASSES: &[(PassScope, Pass)] = &[
     (PassScope::All, |module, _| threads::add_hooks(module)),
     // This precedes the bridges, which use GC instructions, although they need no GC heap.
     (PassScope::Programs, |module, found| {
-        found.allows_warm_pool = pool_selection::is_warm_pool_eligible(module)?;
+        found.allows_warm_pool =
+            !found.has_snapshot_marker && pool_selection::is_warm_pool_eligible(module)?;
         Ok(None)
     }),
     // This follows pruning, so that only reachable code is rewritten.

@@ -106,3 +106,13 @@ fn an_unused_instance_is_dropped_and_leaves_a_clean_slot() {
         wait_until("the instance releases its function", || Arc::strong_count(&entry) == 1);
     }
 }
+
+#[test]
+fn a_module_cannot_declare_itself_reusable() {
+    let fixture = ReuseFixture::new();
+    let text = program("").replace("_faasm_initialize", faasm_rewrite::snapshots::MARKER);
+    let entry = fixture.node.module(&text);
+    for _ in 0..10 {
+        fixture.run("alice", &entry);
+    }
+}
