@@ -18,6 +18,7 @@ pub use faasm_deploy as deploy;
 pub use faasm_files as files;
 pub use faasm_gateway as gateway;
 pub use faasm_instance as instance;
+pub use faasm_jobs as jobs;
 pub use faasm_memory as memory;
 pub use faasm_mpi as mpi;
 pub use faasm_net as net;

@@ -9,6 +9,8 @@ set -euo pipefail
 readonly test_packages=(
     # Network namespaces, loop devices and deployments to several hosts.
     iproute2 procps mount e2fsprogs openssh-client systemd vagrant vagrant-libvirt
+    # Counts system calls.
+    strace
     # The Debian package and the container image.
     binutils dpkg-dev umoci python3-yaml
     # Native builds of Python extensions, and the wheel's virtual environment, with the system's Python.

@@ -20,6 +20,7 @@ mod busy_poll;
 mod calls;
 mod cli;
 mod containers;
+mod costs;
 mod data_directory;
 mod debugging;
 mod deletion_evidence;
