@@ -43,10 +43,12 @@ int main(int argc, char **argv)
     const double limit = atof(argv[1]);
     double in_leaves = 0, in_loop = 0;
     while (in_leaves + in_loop < limit) {
+        // The kernel checks CPU timers at its ticks, with which rounds of one length could stay in step.
+        const int size = 1 + rand() % 2000;
         const double start = cpu_ms();
-        call_leaves(30000);
+        call_leaves(30 * size);
         const double middle = cpu_ms();
-        loop_alone(40000);
+        loop_alone(40 * size);
         in_leaves += middle - start;
         in_loop += cpu_ms() - middle;
     }
