@@ -120,6 +120,8 @@ pub struct Calls {
     /// Set while [`Self::wait_for_call`] waits. It is accessed under the lock of the tree.
     is_call_awaited: AtomicBool,
     call_arrived: Notify,
+    /// This node's session when the awaited call arrived, until the session watch has taken it.
+    session_at_arrival: Mutex<Option<u64>>,
     /// Reports to other nodes that were deferred because this node had no session.
     deferred_reports: Mutex<Vec<(NodeId, CallDone)>>,
     /// Allows one round of [`Self::release_outputs`] at a time.
@@ -144,6 +146,7 @@ impl Calls {
             tree: Mutex::new(CallTree::new(node.me)),
             is_call_awaited: AtomicBool::new(false),
             call_arrived: Notify::new(),
+            session_at_arrival: Mutex::default(),
             deferred_reports: Mutex::default(),
             release_round: Arc::new(Semaphore::new(1)),
             remote_streams: Arc::default(),
@@ -175,11 +178,14 @@ impl Calls {
         // Effects cause further events, so the lock is released before they are performed.
         let mut tree = self.tree.lock();
         let effects = tree.apply(event, now);
-        if self.is_call_awaited.load(Ordering::Relaxed) && !tree.is_empty() {
-            self.is_call_awaited.store(false, Ordering::Relaxed);
+        let was_awaited = self.is_call_awaited.load(Ordering::Relaxed)
+            && !tree.is_empty()
+            && self.is_call_awaited.swap(false, Ordering::Relaxed);
+        drop(tree);
+        if was_awaited {
+            *self.session_at_arrival.lock() = self.node.consensus.own_session();
             self.call_arrived.notify_one();
         }
-        drop(tree);
         for effect in effects {
             match effect {
                 TreeEffect::Place(call) => self.place(call),

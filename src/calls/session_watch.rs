@@ -55,6 +55,8 @@ impl SessionWatch {
         {
             calls.handle(TreeEvent::DeadlinesDue);
         }
+        // An idle node ticks rarely, and a session that has ended meanwhile had no calls.
+        self.own_session = calls.session_at_arrival.lock().take().or(self.own_session);
         let previous = std::mem::replace(&mut self.own_session, calls.node.consensus.own_session());
         if previous.is_some() && previous != self.own_session {
             tracing::warn!("session lapsed; aborting root calls and calls from other nodes");

@@ -19,6 +19,7 @@ mod early_cancel;
 mod functions;
 mod guests;
 mod handover;
+mod idle_nodes;
 mod invariants;
 mod locks;
 mod network;

@@ -77,6 +77,13 @@ impl SimSessions {
         })
     }
 
+    /// Gives a node a new session, of which all nodes hear at once.
+    pub fn replace(&mut self, node: NodeId) {
+        self.newest += 1;
+        self.open.get_mut(&node).expect("the node has a session").1 = self.newest;
+        self.known.values_mut().for_each(|view| *view = (self.newest, self.open.clone()));
+    }
+
     /// Renews and expires sessions.
     pub fn tick(
         &mut self,
