@@ -3,7 +3,8 @@
 //! Every `MPI_` and `PMPI_` function is linked, and those that depend on the size of a pointer are
 //! linked for both sizes. A call takes the first of these paths that can complete it:
 //!
-//! 1. The fast path for short messages and local one-sided calls, which needs no [`CallContext`].
+//! 1. The fast path for short messages, small collectives and local one-sided calls, which needs no
+//!    [`CallContext`].
 //! 2. `try_complete`, which runs the handler synchronously and allocates no future.
 //! 3. `complete_async`, which may suspend the rank.
 
@@ -132,8 +133,8 @@ impl MpiImport {
     }
 
     fn fast_path(&self) -> Option<FastPath> {
-        let mut fast_paths = api::p2p::FAST_PATHS.iter().chain(api::rma::FAST_PATHS);
-        fast_paths.find(|row| row.0 == self.function.name).map(|row| row.1)
+        let tables = [api::p2p::FAST_PATHS, api::coll::FAST_PATHS, api::rma::FAST_PATHS];
+        tables.into_iter().flatten().find(|row| row.0 == self.function.name).map(|row| row.1)
     }
 
     fn link_typed(self, linker: &mut Linker<InstanceState>, name: &str) -> wasmtime::Result<()> {

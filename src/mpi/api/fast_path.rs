@@ -1,13 +1,17 @@
 //! Fast paths, which complete a call without a [context](crate::api::context::CallContext).
 //!
-//! A fast path either performs the whole call, or has no visible effect and returns `None`. The
-//! regular handler then runs, and reports any error.
+//! A fast path either performs the whole call, or returns `None`. The regular handler then runs,
+//! and reports any error. Only a collective may have had an effect by then, which that continues.
 
 use faasm_instance::InstanceState;
 use faasm_instance::host::signals;
 use wasmtime::Caller;
 
 use crate::api::rank::{InitPhase, MpiRank};
+use crate::arguments::BufferArguments;
+use crate::constants as c;
+use crate::engine::MAX_SHORT_MESSAGE;
+use crate::types::Datatype;
 
 /// Returns whether it has completed the call.
 pub type FastPath = fn(&mut Caller<'_, InstanceState>, &[i32]) -> bool;
@@ -49,4 +53,16 @@ pub fn with_rank<T>(
     let result = call(rank, workers)?;
     rank.handoff.on_call_end(workers);
     Some(result)
+}
+
+/// Returns the size in bytes of a message, if it is contiguous and small enough for the fast path.
+pub fn small_message_len(
+    BufferArguments { address, count, datatype }: BufferArguments,
+) -> Option<usize> {
+    let (0, len) = Datatype::predefined(datatype)?.contiguous_range(u64::try_from(count).ok()?)?
+    else {
+        return None;
+    };
+    let is_address = len == 0 || address > c::MPI_BUFFER_AUTOMATIC.cast_unsigned();
+    usize::try_from(len).ok().filter(|len| is_address && *len <= MAX_SHORT_MESSAGE)
 }

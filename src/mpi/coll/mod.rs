@@ -5,7 +5,7 @@
 //!
 //! | ranks | module | strategy |
 //! |---|---|---|
-//! | on one node, if the call is blocking and its data small | [`small`] | copies through [`cells`] |
+//! | on one node, if the call is blocking and its data small | [`small`], [`direct`] | copies through [`cells`] |
 //! | on one node | [`local`], [`local_reduce`] | direct copies, coordinated through [`shared_memory`] |
 //! | on several nodes | [`hierarchical`] | shared memory within a node, and messages between node leaders |
 //! | on several nodes, if leaders would be slower or reorder operands | [`flat`] | messages between all ranks |
@@ -23,6 +23,7 @@
 pub mod buffers;
 mod bundle;
 pub mod combine;
+pub mod direct;
 mod flat;
 mod hierarchical;
 mod intercomm;

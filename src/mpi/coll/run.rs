@@ -98,10 +98,7 @@ impl CollectivePlan {
 
     /// Counts a copy through shared memory as traffic.
     pub(super) fn record_traffic(&self, from: u32, to: u32, bytes: u64) {
-        let world = |rank| self.comm.group.world_rank(rank);
-        if let (Some(from), Some(to)) = (world(from), world(to)) {
-            self.endpoint.record_traffic(from, to, bytes);
-        }
+        traffic::record(&self.endpoint, &self.comm, (from, to), bytes);
     }
 }
 

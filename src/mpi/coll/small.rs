@@ -55,16 +55,19 @@ impl CollectivePlan {
         busy_poll: impl Fn(&mut dyn FnMut() -> bool) -> bool,
     ) -> Result<Option<BoxFuture<'static, Result<()>>>> {
         let Some(cells) = self.cells() else { return Ok(Some(self.into_general_path())) };
-        if let Some(error) = self.context_error() {
+        // Once a rank has published, the others may complete the collective and then revoke.
+        if let Some(error) = self.context_error().filter(|_| !cells.has_published_early()) {
             return Err(error);
         }
-        let mut state = SmallCollective { sequence: cells.next_sequence(), has_published: false };
+        let (sequence, has_published) = cells.next_sequence();
+        let mut state = SmallCollective { sequence, has_published };
         loop {
             match self.advance(cells, &mut state)? {
                 NextStep::Return => return Ok(None),
                 NextStep::TakeGeneralPath => return Ok(Some(self.into_general_path())),
                 NextStep::Wait(mut wait) => {
-                    if !busy_poll(&mut || cells.is_met(&mut wait)) {
+                    // A rank that has published on the direct path has also polled there.
+                    if has_published || !busy_poll(&mut || cells.is_met(&mut wait)) {
                         return Ok(Some(Box::pin(self.resume(state))));
                     }
                 }

@@ -6,7 +6,15 @@
 //! nodes, everything is counted between a rank and its node's leader.
 
 use super::{CollectiveOperation, CollectiveRoot};
-use crate::engine::MemorySpan;
+use crate::comm::Communicator;
+use crate::engine::{MemorySpan, RankEndpoint};
+
+/// Counts a copy between two ranks of a communicator as a message.
+pub fn record(endpoint: &RankEndpoint, comm: &Communicator, (from, to): (u32, u32), bytes: u64) {
+    if let (Some(from), Some(to)) = (comm.group.world_rank(from), comm.group.world_rank(to)) {
+        endpoint.record_traffic(from, to, bytes);
+    }
+}
 
 /// Calls `record(from, to, bytes)` for each transfer of rank `me` in a single-node collective.
 pub fn on_one_node(

@@ -150,14 +150,34 @@ pub struct RankCells {
     started: AtomicU64,
     /// The latest collective for which all ranks are known to have published.
     published_by_all: AtomicU64,
+    /// Whether this rank has published the cell of the collective that it starts next.
+    has_published_early: AtomicBool,
 }
 
 impl RankCells {
-    /// Starts a collective and returns its sequence number.
-    pub fn next_sequence(&self) -> u64 {
+    /// Starts a collective. Returns its sequence number, and whether its cell is already published.
+    pub fn next_sequence(&self) -> (u64, bool) {
         let sequence = self.started.load(Ordering::Relaxed) + 1;
         self.started.store(sequence, Ordering::Relaxed);
-        sequence
+        let has_published = self.has_published_early();
+        self.has_published_early.store(false, Ordering::Relaxed);
+        (sequence, has_published)
+    }
+
+    pub fn has_published_early(&self) -> bool {
+        self.has_published_early.load(Ordering::Relaxed)
+    }
+
+    /// Publishes the cell of the collective that this rank starts next, unless that needs a wait.
+    /// Returns its sequence number.
+    pub fn publish_early(&self, payload: &[u8]) -> Option<u64> {
+        let sequence = self.started.load(Ordering::Relaxed) + 1;
+        if self.has_published_early() || self.capacity_wait(sequence).is_some() {
+            return None;
+        }
+        self.has_published_early.store(true, Ordering::Relaxed);
+        self.publish(sequence, Some(payload));
+        Some(sequence)
     }
 
     /// Returns what this rank must wait for before it can publish its cell of a collective.
@@ -257,8 +277,14 @@ impl CellRegistry {
         if *missing == 0 {
             attaching.remove(&key);
         }
-        let (started, published_by_all) = (AtomicU64::new(0), AtomicU64::new(0));
-        Some(RankCells { table: table?, rank, size: group.size(), started, published_by_all })
+        Some(RankCells {
+            table: table?,
+            rank,
+            size: group.size(),
+            started: AtomicU64::new(0),
+            published_by_all: AtomicU64::new(0),
+            has_published_early: AtomicBool::new(false),
+        })
     }
 
     /// Returns a world rank that has published fewer cells of a communicator than another.

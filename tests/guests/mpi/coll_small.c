@@ -67,6 +67,36 @@ static void differ_between_ranks(MPI_Comm comm) {
     MPI_Type_free(&strided);
 }
 
+/* In each round, one rank is late or has a derived datatype, so that the ranks take different paths. */
+static void mix_paths(MPI_Comm comm) {
+    MPI_Datatype pair;
+    MPI_Type_contiguous(2, MPI_INT, &pair);
+    MPI_Type_commit(&pair);
+    for (int round = 0; round < 600; round++) {
+        const int is_odd_one = round / 4 % size == rank, root = round / 7 % size;
+        const int count = is_odd_one ? 1 : 2;
+        const MPI_Datatype type = is_odd_one ? pair : MPI_INT;
+        int own[2] = {round + rank, -rank};
+        if (is_odd_one && round % 29 == 0) usleep(1000);
+        if (round % 4 == 0) {
+            MPI_Allreduce(own, out, 2, MPI_INT, MPI_SUM, comm);
+            CHECK(out[0] == round * size + size * (size - 1) / 2 && out[1] == round * size - out[0]);
+        } else if (round % 4 == 1) {
+            MPI_Bcast(own, count, type, root, comm);
+            CHECK(own[0] == round + root && own[1] == -root);
+        } else if (round % 4 == 2) {
+            out[2 * size] = -1;
+            MPI_Allgather(own, count, type, out, count, type, comm);
+            for (int other = 0; other < size; other++)
+                CHECK(out[2 * other] == round + other && out[2 * other + 1] == -other);
+            CHECK(out[2 * size] == -1);
+        } else {
+            MPI_Barrier(comm);
+        }
+    }
+    MPI_Type_free(&pair);
+}
+
 /* A sum that depends on the order of its operands has the same bits on all ranks and in all forms. */
 static void reduce_reproducibly(MPI_Comm comm) {
     double own = (rank % 2 ? -1e16 : 1e16) / (rank + 3) + 0.1 * rank, sum = own, later;
@@ -138,6 +168,7 @@ int main(int argc, char **argv) {
     run_ahead(reversed);
     for (size_t at = 0; at < sizeof lens / sizeof *lens; at++) move_bytes(lens[at], reversed);
     differ_between_ranks(reversed);
+    mix_paths(reversed);
     reduce_reproducibly(reversed);
     progress_in_barrier(reversed);
     mismatch_counts(reversed);

@@ -3,6 +3,7 @@
 
 mod args;
 mod data_movement;
+mod fast_path;
 mod neighbours;
 mod ops;
 mod reductions;
@@ -27,6 +28,7 @@ use crate::error::{MpiError, Result};
 use crate::handles::HandleTable;
 use crate::image::{ImageWriter, persist};
 use data_movement as m;
+pub use fast_path::FAST_PATHS;
 use neighbours as n;
 use reductions as r;
 

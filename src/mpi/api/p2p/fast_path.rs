@@ -8,12 +8,11 @@ use wasmtime::Caller;
 
 use super::check::{match_pattern, world_rank_of};
 use super::status::{self, WITHOUT_ERROR, encode_status};
-use crate::api::fast_path::{FastPathTable, fast_paths, with_rank};
+use crate::api::fast_path::{FastPathTable, fast_paths, small_message_len, with_rank};
 use crate::arguments::*;
 use crate::constants as c;
 use crate::engine::{Envelope, MAX_SHORT_MESSAGE};
 use crate::handoff;
-use crate::types::Datatype;
 
 pub const FAST_PATHS: FastPathTable = fast_paths! {
     MPI_Send => |caller, args| send(caller, args),
@@ -54,16 +53,4 @@ fn receive(caller: &mut Caller<'_, InstanceState>, args: MPI_Recv) -> Option<()>
         }
     }
     Some(())
-}
-
-/// Returns the size in bytes of a message, if it is contiguous and small enough for the fast path.
-fn small_message_len(
-    BufferArguments { address, count, datatype }: BufferArguments,
-) -> Option<usize> {
-    let (0, len) = Datatype::predefined(datatype)?.contiguous_range(u64::try_from(count).ok()?)?
-    else {
-        return None;
-    };
-    let is_address = len == 0 || address > c::MPI_BUFFER_AUTOMATIC.cast_unsigned();
-    usize::try_from(len).ok().filter(|len| is_address && *len <= MAX_SHORT_MESSAGE)
 }
