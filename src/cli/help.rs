@@ -18,6 +18,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Administration", &["node", "recover", "upgrade", "settings", "gc", "user", "cert"]),
     ("Backups", &["backup", "restore"]),
     ("Compilers", &["cc", "c++", "fc", "mpicc", "mpic++", "mpifort", "sdk"]),
+    ("Compatibility", &["faasmctl-proxy"]),
     ("Help", &["completion", "man", "help"]),
 ];
 

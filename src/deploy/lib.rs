@@ -9,6 +9,7 @@
 //! | `actors` | What an actor function needs, and what its existing actors allow |
 //! | `selected_actors` | Deleting the actors of a client that has died |
 //! | `package`, `snapshots`, `pins` | Checking, creating and storing the blobs of a version |
+//! | `foreign_toolchain` | The warning about a module from Faasm's toolchain. Pure |
 //! | `commit` | Changing the registry |
 //! | `error` | Errors and their codes |
 
@@ -16,6 +17,7 @@ mod actors;
 mod change;
 mod commit;
 mod error;
+mod foreign_toolchain;
 mod on_disconnect;
 mod package;
 mod parameters;

@@ -16,6 +16,7 @@ use faasm_wire::protocol::PROTOCOL_0_5;
 use futures_util::future::try_join_all;
 
 use crate::error::DeployError;
+use crate::foreign_toolchain;
 use crate::pins::UploadPins;
 
 /// Sized for 128 MiB of code on one busy core.
@@ -28,6 +29,8 @@ pub struct CheckedPackage {
     pub module: StoredBlob,
     layers: Vec<StoredLayer>,
     pub defaults: PackageDefaults,
+    /// Why the module's calls are likely to fail.
+    pub warning: Option<String>,
     /// Protects all parts from garbage collection.
     pub pins: UploadPins,
     new_module: Option<Bytes>,
@@ -117,7 +120,16 @@ impl CheckedPackage {
             }
             layers.push(StoredLayer { name, archive });
         }
-        Ok(Self { module, layers, defaults: package.defaults, pins, new_module, new_layers })
+        let warning = new_module.as_deref().and_then(foreign_toolchain::warning);
+        Ok(Self {
+            module,
+            layers,
+            defaults: package.defaults,
+            warning,
+            pins,
+            new_module,
+            new_layers,
+        })
     }
 
     /// Records the layers and the defaults in a function's settings.

@@ -113,6 +113,7 @@ pub async fn upload(
         let (layers, version) = (settings.layers.clone(), handles.consensus.cluster_version());
         let mut warnings =
             Vec::from_iter(on_disconnect::apply_default(&mut settings, &layers, version));
+        warnings.extend(package.warning.clone());
         let declared = declared(change, base.as_deref());
         let defaults = package.defaults.clone();
         let mut entry = FunctionEntry {

@@ -3,6 +3,7 @@
 mod actors;
 mod checkpoints;
 mod endpoints;
+mod faasmctl;
 mod job_signals;
 mod kept_checkpoints;
 mod reservations;

@@ -8,6 +8,7 @@ mod build;
 mod calls;
 mod cert;
 mod cluster;
+mod faasmctl;
 mod files;
 mod functions;
 mod gc;
@@ -59,6 +60,8 @@ pub enum Command {
     Invoke(invoke::InvokeArgs),
     /// Run an MPI job and stream the output of its ranks.
     Mpirun(mpirun::MpirunArgs),
+    /// Serve Faasm's client, faasmctl, on this machine.
+    FaasmctlProxy(faasmctl::ProxyArgs),
     /// Show the status of a call.
     Status(calls::StatusArgs),
     /// Print the output of a call.
@@ -163,6 +166,7 @@ pub fn run(
     match command {
         Command::Invoke(args) => return invoke::run(globals, &args),
         Command::Mpirun(args) => return mpirun::run(globals, &args),
+        Command::FaasmctlProxy(args) => return faasmctl::run(globals, &args),
         Command::Node(args) => node::run(globals, &args),
         Command::Recover(args) => recover::run(globals, &args),
         Command::Upgrade(args) => upgrade::run(globals, &args),

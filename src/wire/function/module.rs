@@ -1,7 +1,7 @@
 //! Checks an uploaded module as far as is possible without compiling it. The command line does so
 //! before it sends the module, and the gateway before it compiles it.
 
-use wasmparser::{ExternalKind, Parser, Payload};
+use wasmparser::{ExternalKind, Parser, Payload, TypeRef};
 
 /// Maximum size of a module, in bytes. Compilation needs many times as much memory.
 pub const MAX_MODULE: usize = 128 << 20;
@@ -90,6 +90,19 @@ pub fn exported_functions(bytes: &[u8]) -> Result<Vec<&str>, InvalidModule> {
             let exports: Vec<_> = exports.into_iter().collect::<Result<_, _>>().map_err(damaged)?;
             let functions = exports.into_iter().filter(|export| export.kind == ExternalKind::Func);
             return Ok(functions.map(|export| export.name).collect());
+        }
+    }
+    Ok(Vec::new())
+}
+
+/// The module and the name of each function that a module imports.
+pub fn imported_functions(bytes: &[u8]) -> Result<Vec<(&str, &str)>, InvalidModule> {
+    for payload in Parser::new(0).parse_all(bytes) {
+        if let Payload::ImportSection(imports) = payload.map_err(damaged)? {
+            let imports: Vec<_> =
+                imports.into_imports().collect::<Result<_, _>>().map_err(damaged)?;
+            let functions = imports.into_iter().filter(|it| matches!(it.ty, TypeRef::Func(_)));
+            return Ok(functions.map(|import| (import.module, import.name)).collect());
         }
     }
     Ok(Vec::new())
