@@ -18,6 +18,7 @@ from .._imports import inherited_environment
 from ..errors import NotSupportedError
 from .inheritance import missed_variables
 from .inheritance.time_zone import portable_zone
+from .printing.unread_errors import are_ignored_by_environment
 from .protocol import Context
 
 # These describe a machine, so the driver's values would be wrong in a task.
@@ -58,8 +59,10 @@ class DriverEnvironment:
                     sent[name] = value
             if (zone := portable_zone(os.environ.get("TZ"))) is not None:
                 sent["TZ"] = zone
-            self._context, self._seen = Context(sent, "=".join(withheld)), raw
-        return Context(self._context.environment, self._context.withheld_names)
+            self._context = Context(sent, "=".join(withheld), ignores_unread_errors=are_ignored_by_environment())
+            self._seen = raw
+        known = self._context
+        return Context(known.environment, known.withheld_names, ignores_unread_errors=known.ignores_unread_errors)
 
 
 class _GuardedEnviron(os._Environ):

@@ -105,6 +105,8 @@ def _content_of(path: str, store: Store) -> bytes | values.ValueRef[bytes]:
 
 def take_written(encode: Callable[[bytes], values.Serialized]) -> list[WrittenFile]:
     """In a task, returns the files for its reply."""
+    if not _open_writers and not _written:
+        return []  # Iterating over a weak set would take a tenth of a small task's time.
     for writer in list(_open_writers):
         writer.close()
     files = [file._replace(content=encode(file.content)) if type(file.content) is bytes else file for file in _written]

@@ -25,7 +25,7 @@ from .. import values
 from ..environment import DriverEnvironment
 from ..generator import ObjectRefGenerator
 from ..printing import abandoned_calls
-from ..printing.unread_errors import UnreadErrors, are_ignored_by_environment
+from ..printing.unread_errors import UnreadErrors
 from ..protocol import Context, Request, ResourceClaim
 from ..refs import ObjectRef
 from ..serialization.encoder import Definitions, Encoded, Encoder
@@ -223,7 +223,6 @@ class Runner:
             return self.parent or Context()
         context = self._environment.new_context()
         context.has_objects = self.backend.has_scheduling()
-        context.ignores_unread_errors = are_ignored_by_environment()
         context.reads_abandoned_calls = not context.ignores_unread_errors
         context.resources = self.target.declared_resources()
         context.namespace = getattr(self.backend, "namespace", "")
