@@ -3,17 +3,23 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::{ShardDriverShared, ShardInput};
+use parking_lot::Mutex;
+
+use super::ShardInput;
+
+/// Like the inbox, the held inputs outlive a driver that panics. The next one finds them here.
+pub type InheritedInputs = Arc<Mutex<VecDeque<ShardInput>>>;
 
 /// Inputs in the order of their arrival. They still count towards the limit on queued bytes.
 pub struct HeldInputs {
     inputs: VecDeque<ShardInput>,
-    shared: Arc<ShardDriverShared>,
+    inherited: InheritedInputs,
 }
 
 impl HeldInputs {
-    pub fn new(shared: Arc<ShardDriverShared>) -> Self {
-        Self { inputs: VecDeque::new(), shared }
+    pub fn new(inherited: InheritedInputs) -> Self {
+        let inputs = std::mem::take(&mut *inherited.lock());
+        Self { inputs, inherited }
     }
 
     pub fn len(&self) -> usize {
@@ -35,12 +41,7 @@ impl HeldInputs {
 }
 
 impl Drop for HeldInputs {
-    /// The inbox outlives a driver that panics, so the inputs return there for the next one.
     fn drop(&mut self) {
-        for input in self.inputs.drain(..) {
-            self.shared.queued_bytes.release(input.bytes() as u64);
-            // Like any input that meets a full inbox, it is dropped, which fails its request.
-            let _ = self.shared.try_enqueue(input);
-        }
+        *self.inherited.lock() = std::mem::take(&mut self.inputs);
     }
 }

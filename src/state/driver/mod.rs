@@ -69,7 +69,7 @@ use self::group_commit::GroupCommit;
 pub use self::handle::{
     CheckpointOutcome, ShardDriverGeneration, ShardDriverHandle, ShardDriverShared, ShardInput,
 };
-use self::held_inputs::HeldInputs;
+use self::held_inputs::{HeldInputs, InheritedInputs};
 use self::hosted_replica::HostedReplica;
 use self::metadata_account::MetadataAccount;
 use self::metadata_limit::MetadataCharge;
@@ -117,6 +117,7 @@ pub struct ShardDriverSetup {
     pub writers: QuotaUsers,
     /// Closes when the last clone of this setup is dropped.
     pub inbox: Arc<Mutex<Receiver<ShardInput>>>,
+    inherited_inputs: InheritedInputs,
     /// The number of restarts so far.
     pub generation: ShardDriverGeneration,
 }
@@ -143,6 +144,7 @@ impl ShardDriverSetup {
             scrub: options.into(),
             writers: QuotaUsers::default(),
             inbox: Arc::new(Mutex::new(inbox)),
+            inherited_inputs: InheritedInputs::default(),
             generation: 0,
         }
     }
@@ -227,7 +229,7 @@ impl ShardDriver {
             incarnation: setup.incarnation,
             store,
             ports: setup.ports,
-            held: HeldInputs::new(setup.shared.clone()),
+            held: HeldInputs::new(setup.inherited_inputs),
             shared: setup.shared,
             user_bytes: setup.user_bytes,
             file_size_limit: FileSizeLimit::current(),
