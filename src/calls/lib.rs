@@ -178,14 +178,12 @@ impl Calls {
         // Effects cause further events, so the lock is released before they are performed.
         let mut tree = self.tree.lock();
         let effects = tree.apply(event, now);
-        let was_awaited = self.is_call_awaited.load(Ordering::Relaxed)
-            && !tree.is_empty()
-            && self.is_call_awaited.swap(false, Ordering::Relaxed);
-        drop(tree);
-        if was_awaited {
+        if self.is_call_awaited.load(Ordering::Relaxed) && !tree.is_empty() {
+            self.is_call_awaited.store(false, Ordering::Relaxed);
             *self.session_at_arrival.lock() = self.node.consensus.own_session();
             self.call_arrived.notify_one();
         }
+        drop(tree);
         for effect in effects {
             match effect {
                 TreeEffect::Place(call) => self.place(call),
