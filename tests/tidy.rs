@@ -65,6 +65,7 @@ const UNSAFE: &[&str] = &[
 /// The files that may sleep, because they run on a dedicated thread or before the node starts.
 const SLEEPERS: &[&str] = &[
     "src/cli/commands/upgrade.rs",
+    "src/cli/commands/faasmctl/mod.rs",
     "src/cli/commands/backup/download.rs",
     "src/cli/commands/backup/restore.rs",
     "src/instance/ticker.rs",

@@ -1,7 +1,8 @@
 //! Fast paths, which complete a call without a [context](crate::api::context::CallContext).
 //!
 //! A fast path either performs the whole call, or returns `None`. The regular handler then runs,
-//! and reports any error. Only a collective may have had an effect by then, which that continues.
+//! and reports any error. By then, only a collective may have had an effect, and the handler
+//! continues from there.
 
 use faasm_instance::InstanceState;
 use faasm_instance::host::signals;

@@ -64,6 +64,11 @@ pub fn normalize_path(path: &str) -> Option<String> {
     Some(parts.join("/"))
 }
 
+/// Whether a member with this normalized path carries metadata.
+pub fn is_reserved(path: &str) -> bool {
+    path.starts_with(".faasm/") || [STDIN, ENVIRONMENT, OMITTED].contains(&path)
+}
+
 /// The permissions of a file for which none are given.
 pub const DEFAULT_MODE: u32 = 0o644;
 
@@ -226,11 +231,9 @@ pub fn members(bundle: &Bytes) -> Result<Vec<BundleMember>, &'static str> {
                 (earlier.content.clone(), earlier.mode, earlier.target.clone())
             }
         };
-        let is_reserved =
-            path.starts_with(".faasm/") || [STDIN, ENVIRONMENT, OMITTED].contains(&path.as_str());
         let member = BundleMember { path, content, mode, target };
         match index.get(&member.path).and_then(|at| found.get_mut(*at)) {
-            Some(earlier) if !is_reserved => *earlier = member,
+            Some(earlier) if !is_reserved(&member.path) => *earlier = member,
             _ => {
                 index.insert(member.path.clone(), found.len());
                 found.push(member);

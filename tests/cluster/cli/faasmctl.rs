@@ -94,6 +94,7 @@ fn the_real_client_runs_a_job_on_chosen_hosts_with_an_uploaded_file() {
     assert_eq!(out(&cluster.faasm(&["files", "cat", "demo/data/in é.txt"])), "from the file");
     faasmctl(&cluster, &["upload.file", text(&file), "/data/in.txt"], 0);
     assert!(cluster.faasm(&["files", "rm", "demo/data/in é.txt"]).status.success());
+    assert_contains(&faasmctl(&cluster, &["upload.file", text(&file), ".stdin"], 0), "reserved");
     let printed = faasmctl(&cluster, &["upload", "mpi", "main", text(&guest("mpi/reads_file"))], 0);
     assert!(!printed.contains("warning"), "{printed}");
 
@@ -106,7 +107,9 @@ results = invoke_wasm(message, host_list=[second, second, first]).messageResults
 print([(it.mpiRank, it.executedHost, it.returnValue) for it in results])
 print(sorted(results[0].outputData.splitlines()))";
     let output = through_proxy(&cluster, "python3", &["-c", script]);
-    let lines = [0, 1, 2].map(|rank| format!("'rank {rank} of 3: from the file'")).join(", ");
+    let lines = ["0 on n2", "1 on n2", "2 on n1"]
+        .map(|it| format!("'rank {it}: from the file'"))
+        .join(", ");
     let expected = format!("[(0, 'n2', 0), (1, 'n2', 0), (2, 'n1', 0)]\n[{lines}]\n");
     assert_eq!(out(&output), expected, "{}", err(&output));
 }

@@ -46,7 +46,7 @@ pub struct BatchStatus {
 }
 
 /// The outcome of a call, or of one rank of a job.
-#[derive(Clone, Serialize)]
+#[derive(Clone, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CallResult {
     pub id: i32,

@@ -21,7 +21,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use faasm_terminal::hint::quote;
@@ -39,6 +39,8 @@ use crate::{GlobalArgs, out};
 
 /// How often the proxy checks whether its command has exited.
 const EXIT_POLL: Duration = Duration::from_millis(20);
+/// After SIGINT or SIGTERM, the command has this long to exit before it is killed.
+const EXIT_GRACE: Duration = Duration::from_secs(10);
 /// A shell reports a signal as this number plus the signal's.
 const SIGNAL_EXIT_BASE: i32 = 128;
 
@@ -113,16 +115,19 @@ fn run_command(
     let failed = |error| CliError::local(format!("failed to run {}: {error}", quote(&program)));
     command.env("FAASM_INI_FILE", ini_file).env("no_proxy", exempt);
     let mut child = command.spawn().map_err(failed)?;
-    let mut is_interrupted = false;
+    let mut kill_at = None;
     loop {
         if let Some(status) = child.try_wait().map_err(failed)? {
             let code = status.code().or(status.signal().map(|number| SIGNAL_EXIT_BASE + number));
             return Ok(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX));
         }
-        if is_interrupted {
+        if let Some(kill_at) = kill_at {
+            if Instant::now() >= kill_at {
+                child.kill().map_err(failed)?;
+            }
             std::thread::sleep(EXIT_POLL);
         } else if interrupt.wait(EXIT_POLL) {
-            is_interrupted = true;
+            kill_at = Some(Instant::now() + EXIT_GRACE);
             kill_process(Pid::from_child(&child), Signal::TERM).map_err(|it| failed(it.into()))?;
         }
     }

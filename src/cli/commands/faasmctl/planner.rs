@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
 use faasm_api::calls::CallView;
 use faasm_api::monitor::ClusterUsageView;
 use faasm_calls::MAX_DEADLINE;
@@ -37,16 +38,36 @@ struct SubmittedCall {
     message_id: i32,
     function: FunctionKey,
     call: String,
+    /// The node of each rank, if the client has chosen them.
+    rank_nodes: Vec<NodeId>,
+}
+
+impl SubmittedCall {
+    fn failure(&self, app_id: i32) -> CallResult {
+        CallResult {
+            id: self.message_id,
+            app_id,
+            user: self.function.user.to_string(),
+            function: self.function.name.to_string(),
+            return_value: FAILED,
+            ..CallResult::default()
+        }
+    }
+}
+
+struct SubmittedBatch {
+    calls: Vec<SubmittedCall>,
+    /// Since when its polls have failed.
+    outage_start: Option<Instant>,
 }
 
 #[derive(Default)]
 struct PlannerState {
     /// The client's own ids are short random numbers, so batches get new ones.
     last_id: i32,
-    batches: BTreeMap<i32, Vec<SubmittedCall>>,
+    batches: BTreeMap<i32, SubmittedBatch>,
     /// The node of each call or rank, by the client's id of a batch that it is about to start.
     placements: VecDeque<(i32, Vec<NodeId>)>,
-    outage_start: Option<Instant>,
 }
 
 pub struct Planner {
@@ -123,7 +144,7 @@ impl Planner {
         let mut state = self.state.lock();
         state.last_id = state.last_id % i32::MAX + 1;
         let app_id = state.last_id;
-        state.batches.insert(app_id, calls);
+        state.batches.insert(app_id, SubmittedBatch { calls, outage_start: None });
         Ok(BatchStatus { app_id, ..BatchStatus::default() })
     }
 
@@ -156,27 +177,37 @@ impl Planner {
                 trace: None,
                 args,
             };
-            self.client.submit_job(&function, &options, None, &self.uploads.job_input(input)?)?
+            self.client.submit_job(&function, &options, None, &self.uploads.job_input(&input)?)?
         };
         out::note(format_args!("faasm: started {function} as call {}", submitted.call));
-        Ok(SubmittedCall { message_id: message.id, function, call: submitted.call })
+        let rank_nodes = nodes.iter().copied().take(message.mpi_world_size as usize).collect();
+        Ok(SubmittedCall { message_id: message.id, function, call: submitted.call, rank_nodes })
     }
 
+    /// faasmctl would take an error for an empty result, so a batch whose outcome is unknown fails.
     fn status(&self, app_id: i32) -> CliResult<BatchStatus> {
-        let calls = self.state.lock().batches.get(&app_id).cloned();
-        let calls = calls.ok_or_else(|| CliError::usage(format!("batch {app_id} is unknown")))?;
+        let unknown = || CliError::usage(format!("batch {app_id} is unknown"));
+        let calls = self.state.lock().batches.get(&app_id).ok_or_else(unknown)?.calls.clone();
         let results = self.results(app_id, &calls);
         let mut state = self.state.lock();
+        let outage_start = &mut state.batches.get_mut(&app_id).ok_or_else(unknown)?.outage_start;
         let results = match results {
-            Err(error) if error.is_transient() => {
-                if state.outage_start.get_or_insert_with(Instant::now).elapsed() > OUTAGE_TIMEOUT {
-                    return Err(error);
-                }
+            Ok(results) => {
+                *outage_start = None;
+                results
+            }
+            Err(error)
+                if error.is_transient()
+                    && outage_start.get_or_insert_with(Instant::now).elapsed() < OUTAGE_TIMEOUT =>
+            {
                 None
             }
-            results => {
-                state.outage_start = None;
-                results?
+            Err(error) => {
+                let failed = |submitted: &SubmittedCall| CallResult {
+                    output: format!("The outcome of call {} is unknown: {error}", submitted.call),
+                    ..submitted.failure(app_id)
+                };
+                Some(calls.iter().map(failed).collect())
             }
         };
         let finished = results.is_some();
@@ -200,10 +231,6 @@ impl Planner {
         let mut results = Vec::new();
         for (submitted, record) in calls.iter().zip(records.iter().rev()) {
             let result = CallResult {
-                id: submitted.message_id,
-                app_id,
-                user: submitted.function.user.to_string(),
-                function: submitted.function.name.to_string(),
                 return_value: record.result.map_or(FAILED, i32::from),
                 output: self.output(record)?,
                 started_ms: match record.times.started_us {
@@ -212,9 +239,9 @@ impl Planner {
                 },
                 ended_ms: record.times.ended_us / 1000,
                 executed_host: record.node.clone().unwrap_or_default(),
-                mpi_rank: 0,
+                ..submitted.failure(app_id)
             };
-            results.extend(for_each_rank(result, record));
+            results.extend(for_each_rank(result, record, &submitted.rank_nodes));
         }
         Ok(Some(results))
     }
@@ -226,9 +253,7 @@ impl Planner {
             output = self.client.call_output(&record.call, false)?;
         }
         if record.job.is_some() && output.starts_with(bundle::MAGIC) {
-            let call = &record.call;
-            out::note(format_args!("faasm: `faasm output {call} --save DIR` gets the job's files"));
-            output.clear();
+            output = output_of_rank_zero(&output.into(), &record.call)?;
         }
         if output.is_empty() && record.log_bytes > 0 {
             output = self.client.call_log(&record.call)?;
@@ -248,20 +273,33 @@ impl Planner {
     }
 }
 
-/// Faasm reports each rank of a job. The first one has the whole output.
-fn for_each_rank(mut result: CallResult, record: &CallView) -> Vec<CallResult> {
-    let Some(job) = record.job.as_ref().filter(|job| !job.nodes.is_empty()) else {
-        return vec![result];
-    };
+/// Extracts the output from the results of a job, and says how to get any files among them.
+fn output_of_rank_zero(results: &Bytes, call: &str) -> CliResult<Vec<u8>> {
+    let invalid =
+        |reason| CliError::local(format!("the results of job {call} are invalid: {reason}"));
+    let members = bundle::members(results).map_err(invalid)?;
+    if members.iter().any(|it| ![bundle::OUTPUT, bundle::REMOVED].contains(&it.path.as_str())) {
+        out::note(format_args!("faasm: `faasm output {call} --save DIR` gets the job's files"));
+    }
+    let output = members.into_iter().find(|member| member.path == bundle::OUTPUT);
+    Ok(output.map(|member| member.content.into()).unwrap_or_default())
+}
+
+/// Faasm reports each rank of a job. The first one has the whole output. A record says only how many
+/// ranks each node had, so their nodes are known only if there is one, or if the client chose them.
+fn for_each_rank(mut result: CallResult, record: &CallView, chosen: &[NodeId]) -> Vec<CallResult> {
+    let Some(job) = &record.job else { return vec![result] };
     let mut output = Some(std::mem::take(&mut result.output));
-    let nodes = job.nodes.iter().flat_map(|it| std::iter::repeat_n(&it.node, it.ranks as usize));
-    let of_rank = |(node, mpi_rank): (&String, u32)| CallResult {
+    let of_rank = |mpi_rank: u32| CallResult {
         output: output.take().unwrap_or_default(),
-        executed_host: node.clone(),
+        executed_host: match &job.nodes[..] {
+            [only] => only.node.clone(),
+            _ => chosen.get(mpi_rank as usize).map(NodeId::to_string).unwrap_or_default(),
+        },
         mpi_rank,
         ..result.clone()
     };
-    nodes.zip(0..).map(of_rank).collect()
+    (0..job.ranks).map(of_rank).collect()
 }
 
 /// Converts the node of each rank to a list of nodes with their numbers of ranks.

@@ -62,6 +62,9 @@ impl Uploads {
         let path = normal
             .filter(|normal| !normal.is_empty() && !path.ends_with('/'))
             .ok_or_else(|| CliError::usage(format!("`{path}` is not the path of a file")))?;
+        if bundle::is_reserved(&path) || path.split('/').next() == Some(MARKERS) {
+            return Err(CliError::usage(format!("the path /{path} is reserved; choose another")));
+        }
         for user in &self.users {
             let name = FileName { user: user.clone(), path: path.clone() };
             self.client.upload_file(&name, BodySource::File(content.to_owned()), None)?;
@@ -86,13 +89,11 @@ impl Uploads {
     }
 
     /// Returns the input of a job that has the uploaded files, and `stdin` for rank 0.
-    pub fn job_input(&self, stdin: Vec<u8>) -> CliResult<Vec<u8>> {
-        let paths = self.uploaded_paths()?;
-        if paths.is_empty() {
-            return Ok(stdin);
-        }
+    pub fn job_input(&self, stdin: &[u8]) -> CliResult<Vec<u8>> {
         let mut input = bundle::MAGIC.to_vec();
-        for path in paths {
+        // Without this request, an output of rank 0 would replace the files that the ranks write.
+        bundle::append(&mut input, bundle::OUTPUT, b"");
+        for path in self.uploaded_paths()? {
             let name = FileName { user: self.users[0].clone(), path };
             let file_bytes = match self.client.file_info(&name) {
                 Ok(file) if !file.is_directory() => file.size,
@@ -118,7 +119,7 @@ impl Uploads {
             }
             bundle::append(&mut input, &name.path, &content);
         }
-        bundle::append(&mut input, bundle::STDIN, &stdin);
+        bundle::append(&mut input, bundle::STDIN, stdin);
         bundle::finish(&mut input);
         Ok(input)
     }
