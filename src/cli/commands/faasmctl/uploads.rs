@@ -71,7 +71,7 @@ impl Uploads {
             self.client.upload_file(&markers(user).join(&path), BodySource::Empty, None)?;
         }
         let users = Vec::from_iter(self.users.iter().map(Name::as_str)).join(", ");
-        Ok(format!("Stored /{path} for MPI jobs, and for the functions of {users}"))
+        Ok(format!("Stored /{path} for the functions of {users}"))
     }
 
     /// Warns once for each user whose functions cannot see the uploaded files, if there are any.
