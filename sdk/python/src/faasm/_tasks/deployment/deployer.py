@@ -95,8 +95,6 @@ class Deployer:
         # A driver that has connected before an upgrade was finalized goes on emulating actors.
         self._has_actors: bool = backend.has_actors()
         self._has_tried_numpy = False
-        # Each task needs the limits several times, so they are kept with the capacity from which they follow.
-        self._limits: tuple[object, Limits] | None = None
         # The projects in which actors may run their tasks.
         self._retained: set[str] = set()
         self._lock = threading.RLock()
@@ -147,14 +145,10 @@ class Deployer:
         return declared
 
     def limits(self) -> Limits:
-        capacity = self._backend.capacity()
-        known = self._limits
-        if known is None or known[0] is not capacity:
-            cores, memory, most = capacity.cores, capacity.memory, self._backend.max_calls // _EARLY_DIVISOR
-            early = min(max(_MIN_EARLY, _EARLY_PER_CORE * cores), most)
-            limits = Limits(cores, early, memory // _EARLY_DIVISOR, most, capacity.node_cores, memory)
-            known = self._limits = capacity, limits
-        return known[1]
+        capacity, most = self._backend.capacity(), self._backend.max_calls // _EARLY_DIVISOR
+        cores, memory = capacity.cores, capacity.memory
+        early = min(max(_MIN_EARLY, _EARLY_PER_CORE * cores), most)
+        return Limits(cores, early, memory // _EARLY_DIVISOR, most, capacity.node_cores, memory)
 
     def prepare(self, variant: Variant, dependencies: Dependencies) -> Deployment:
         current = self._current
