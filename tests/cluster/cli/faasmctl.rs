@@ -12,9 +12,10 @@ use faasm_testkit::guests::guest;
 use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::wait_for;
 use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
 
 use super::checkpoints::Client;
-use super::{CLUSTER, err, ok, out};
+use super::{CLUSTER, err, ok, out, upload_guests};
 
 /// Runs a program of the client's virtual environment through the proxy.
 fn through_proxy(cluster: &Processes, program: &str, args: &[&str]) -> Output {
@@ -126,7 +127,7 @@ fn post(port: &str, header: &str, body: &str) -> String {
 }
 
 #[test]
-fn the_proxy_requires_its_secret_which_only_its_owner_can_read() {
+fn the_proxy_runs_calls_only_with_a_secret_that_only_its_owner_can_read() {
     use base64::Engine;
     use base64::engine::general_purpose::STANDARD;
 
@@ -149,6 +150,18 @@ fn the_proxy_requires_its_secret_which_only_its_owner_can_read() {
     assert_contains(&post(port, &valid, hosts), r#""ip":"n1""#);
     assert_contains(&post(port, &valid, "{"), "invalid request");
     assert_contains(&post(port, &valid, r#"{"http_type":"SET_POLICY"}"#), "not support SET_POLICY");
+
+    upload_guests(&["echo"]);
+    let planner = |kind: &str, payload: Value| {
+        post(port, &valid, &json!({"http_type": kind, "payload": payload.to_string()}).to_string())
+    };
+    let call = json!({"user": "alice", "function": "echo", "input_data": STANDARD.encode("hi")});
+    assert_contains(&planner("EXECUTE_BATCH", json!({"messages": [call]})), r#""appId":1,"#);
+    let status = wait_for("the result", Duration::from_secs(60), || {
+        let reply = planner("EXECUTE_BATCH_STATUS", json!({"appId": 1}));
+        Some(reply).filter(|reply| !reply.contains(r#""finished":false"#))
+    });
+    assert_contains(&status, r#""returnValue":0,"output_data":"hi""#);
 
     kill_process(Pid::from_child(&proxy.child), Signal::TERM).unwrap();
     assert_eq!(proxy.exit_code(), Some(0), "{}", proxy.printed());
