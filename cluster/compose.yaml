@@ -5,7 +5,7 @@
 name: faasm
 
 x-node: &node
-  image: ${FAASM_IMAGE:-faasm:0.4.0}
+  image: ${FAASM_IMAGE:-faasm:0.5.0}
   environment:
     FAASM_TOKEN: ${FAASM_TOKEN:?set FAASM_TOKEN to the admin token}
   restart: unless-stopped

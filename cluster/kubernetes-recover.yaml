@@ -16,7 +16,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: faasm
-      image: faasm:0.4.0
+      image: faasm:0.5.0
       args: [recover, --data-dir=/data/node, --dry-run]
       # Those of a node, whose logs it reads.
       resources:

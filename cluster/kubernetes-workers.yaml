@@ -29,7 +29,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: faasm
-          image: faasm:0.4.0
+          image: faasm:0.5.0
           args:
             - node
             - --worker

@@ -91,7 +91,7 @@ spec:
                   matchLabels: {app.kubernetes.io/name: faasm}
       containers:
         - name: faasm
-          image: faasm:0.4.0
+          image: faasm:0.5.0
           args:
             - node
             - --data-dir=/data/node

@@ -22,7 +22,7 @@ from ._snapshot import after_restore, is_taking_snapshot
 from .errors import FaasmError
 from .state import lock
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
