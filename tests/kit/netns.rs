@@ -40,7 +40,9 @@ impl ClientAccess {
         let read = |name: &str| {
             std::fs::read_to_string(dir.join(name)).expect("the cluster's file should exist")
         };
-        let provider = faasm::tls::crypto_provider();
+        let mut provider = faasm::tls::crypto_provider();
+        // Each request has a handshake, and a node chooses the slow P-384 whenever it is offered.
+        provider.kx_groups.retain(|group| group.name() == rustls::NamedGroup::X25519);
         let pem = read("ca/ca.pem");
         let roots = parse_pem(pem.as_bytes()).map(|item| match item {
             Ok(ureq::tls::PemItem::Certificate(certificate)) => certificate,

@@ -9,7 +9,7 @@ use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::CryptoProvider;
 use rustls::server::WebPkiClientVerifier;
-use rustls::{CipherSuite, RootCertStore};
+use rustls::{CipherSuite, NamedGroup, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
@@ -86,6 +86,8 @@ fn server(
 
 fn provider() -> Arc<CryptoProvider> {
     let mut provider = faasm_util::tls::crypto_provider();
+    // A rustls server chooses the slow P-384 whenever both sides have it, regardless of their order.
+    provider.kx_groups.retain(|group| group.name() == NamedGroup::X25519);
     // QUIC's own default takes a fifth less time than AES-256, which rustls prefers.
     provider
         .cipher_suites
