@@ -233,5 +233,6 @@ fn a_file_is_copied_until_the_upgrade_is_finalized() {
     let call = cluster.submit(1, "f", &query(script), b"");
     assert_eq!(cluster.record(1, &call, "60s").result, Some(0));
     let log = cluster.run_ok(&["logs", &call]);
-    assert!(log.contains("faasm upgrade finalize") && log.ends_with(&on_linux(script)), "{log}");
+    // The node would log a warning if the guest called the import that older nodes lack.
+    assert_eq!(log, on_linux(script));
 }

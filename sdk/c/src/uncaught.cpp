@@ -9,6 +9,7 @@
 
 extern "C" {
 #include "stack_imports.h"
+#include "upgrade.h"
 }
 
 namespace {
@@ -22,6 +23,10 @@ thread_local int32_t throw_depth;
 
 void print_last_throw()
 {
+    if (throw_depth == 0 && cluster_protocol() == PROTOCOL_0_4) {
+        fputs("faasm: the stack of a throw requires `faasm upgrade finalize`\n", stderr);
+        return;
+    }
     if (throw_depth == 0) {
         fprintf(stderr, "faasm: to see where it was thrown, set %s=1 in the program's environment\n", RECORDS_THROWS);
         return;
@@ -75,7 +80,7 @@ extern "C" [[noreturn]] void __real___cxa_throw(void *object, std::type_info *ty
 // A program may have its own wrapper.
 extern "C" __attribute__((weak)) void __wrap___cxa_throw(void *object, std::type_info *type, void *(*destroy)(void *))
 {
-    if (getenv(RECORDS_THROWS) != nullptr)
+    if (getenv(RECORDS_THROWS) != nullptr && cluster_protocol() != PROTOCOL_0_4)
         throw_depth = host_stack_capture(__faasm_address(throw_frames), MAX_THROW_FRAMES);
     __real___cxa_throw(object, type, destroy);
 }

@@ -16,6 +16,7 @@
 #include "../imports.h"
 #include "../locked.h"
 #include "../snapshot.h"
+#include "../upgrade.h"
 
 #define PAGE 4096
 // What is compared, and written if it differs, at once.
@@ -381,7 +382,8 @@ void *mmap(void *address, size_t length, int protection, int flags, int fd, off_
         if (written != 0 || clear(first, first + size) != 0 || cut_views(first, first + size) != 0)
             return MAP_FAILED;
     } else {
-        const int may_share = S_ISREG(status.st_mode) && !is_written && size >= LARGE;
+        const int may_share =
+            S_ISREG(status.st_mode) && !is_written && size >= LARGE && cluster_protocol() == PROTOCOL_0_5;
         const struct Block *made = may_share ? allocate(size, &view) : NULL;
         is_mapped = made != NULL;
         if (!is_mapped && (made = allocate(size, NULL)) == NULL)

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "../stack_imports.h"
+#include "../upgrade.h"
 #include "common.h"
 
 // The runtime has at most this many frames at the top of a stack.
@@ -39,7 +40,8 @@ static uint32_t count_runtime_frames(const uint64_t *frames, uint32_t depth)
 NEVER_INLINE void faasm_sanitizer_capture(struct Stack *stack, uint32_t depth)
 {
     const uint32_t limit = depth < MAX_FRAMES - RUNTIME_FRAMES ? depth + RUNTIME_FRAMES : MAX_FRAMES;
-    const int32_t captured = host_stack_capture(__faasm_address(stack->frames), limit);
+    const int32_t captured =
+        cluster_protocol() == PROTOCOL_0_4 ? 0 : host_stack_capture(__faasm_address(stack->frames), limit);
     stack->depth = captured > 0 ? (uint32_t)captured : 0;
 }
 
@@ -53,6 +55,8 @@ static const char *plain_name(const char *line)
 
 void faasm_sanitizer_print_stack(const uint64_t *frames, uint32_t depth)
 {
+    if (depth == 0 && cluster_protocol() == PROTOCOL_0_4)
+        faasm_sanitizer_print("    (stacks require `faasm upgrade finalize`)\n");
     unsigned number = 0;
     for (uint32_t index = count_runtime_frames(frames, depth); index < depth; index++) {
         char *rest = describe(frames[index]);
