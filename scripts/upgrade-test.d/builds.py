@@ -31,6 +31,14 @@ def old_build(given: str) -> Build:
     return Build("old", old_binary(given), {"FAASM_CACHE": str(cache)})
 
 
+def set_up_toolchains(build: Build, languages: list[str], environment: dict[str, str]) -> None:
+    """Builds what the cache lacks. That can take an hour, so it precedes the load and has no deadline."""
+    for language in languages:
+        say(f"Setting up the {build.name} build's toolchain for {language}")
+        command = [str(build.binary), "setup", "--lang", language]
+        subprocess.run(command, env=environment | build.environment, stdin=subprocess.DEVNULL, check=True)
+
+
 def old_binary(given: str) -> Path:
     """Returns `given` if it is a file, and otherwise builds that commit."""
     if Path(given).is_file():

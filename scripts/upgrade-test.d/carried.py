@@ -153,8 +153,6 @@ class CarriedWork:
     def __init__(self, cluster: Cluster, old: Build, new: Build, languages: list[str]) -> None:
         self.parts: list[CarriedPrograms | CarriedPython] = []
         for language in languages:
-            say(f"Setting up the old build's toolchain for {language}")
-            cluster.faasm(old, "setup", "--lang", language)
             kind = CarriedPrograms if language == "c" else CarriedPython
             self.parts.append(kind(cluster, old, new))
 

@@ -121,6 +121,13 @@ def failed_messages(trial: Trial) -> None:
 
 
 @feature(*HOSTS, language="c")
+def sanitizer(trial: Trial, variant: str) -> None:
+    trial.upload("sanitized?output=stdout", trial.modules["sanitized"])
+    commands = urllib.parse.quote(f"{MAP_FILE}; {READ_MAPPING}")
+    expect(trial.invoke(f"sanitized/invoke?node={variant}&arg={commands}"), MAPPED_NUMBERS)
+
+
+@feature(*HOSTS, language="c")
 def mapped_file(trial: Trial, variant: str) -> None:
     trial.upload("mapping?output=stdout", trial.modules["mappings"])
     commands = urllib.parse.quote(f"{MAP_FILE}; {READ_MAPPING}")

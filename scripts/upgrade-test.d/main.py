@@ -17,7 +17,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from builds import REPO, TARGET, Build, cargo_build, old_build
+from builds import REPO, TARGET, Build, cargo_build, old_build, set_up_toolchains
 from carried import CarriedWork
 from checks import TIMEOUT_S, TestError, say
 from features import FEATURES
@@ -83,7 +83,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="scripts/upgrade-test", description=__doc__)
     parser.add_argument("old", help="the commit to upgrade from, or the path of its binary")
     parser.add_argument("--new", type=Path, help="the new binary (default: build the working tree)")
-    parser.add_argument("--build-only", action="store_true", help="only build the old binary")
+    parser.add_argument(
+        "--build-only", action="store_true", help="only build the old binary, and its toolchains for --lang"
+    )
     parser.add_argument("--options", type=Path, help="a file with settings for the nodes")
     parser.add_argument("--clients", type=int, default=4, help="concurrent clients (default: 4)")
     parser.add_argument(
@@ -106,14 +108,15 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         old = old_build(arguments.old)
-        if arguments.build_only:
-            say(str(old.binary))
-            cluster.root.rmdir()
-            return 0
-        new = Build("new", arguments.new.resolve() if arguments.new else cargo_build(REPO, TARGET))
         probe = subprocess.run([old.binary, "help", "upgrade"], capture_output=True, check=False)
         if probe.returncode != 0:
             raise TestError("the old build needs the full stop that CHANGELOG.md describes")
+        set_up_toolchains(old, arguments.languages, cluster.environment)
+        if arguments.build_only:
+            say(str(old.binary))
+            shutil.rmtree(cluster.root)
+            return 0
+        new = Build("new", arguments.new.resolve() if arguments.new else cargo_build(REPO, TARGET))
         upgrade(cluster, old, new, arguments)
         subprocess.run([REPO / "tests/kit/report-panics", cluster.root], check=True)
     except (TestError, OSError, subprocess.SubprocessError, KeyboardInterrupt) as error:
@@ -121,7 +124,7 @@ def main() -> int:
         if cluster.processes:
             print(f"The nodes' data and logs are in {cluster.root}", file=sys.stderr)
         else:
-            cluster.root.rmdir()
+            shutil.rmtree(cluster.root)
         return 1
     finally:
         cluster.kill_all()

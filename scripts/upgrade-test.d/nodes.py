@@ -16,7 +16,7 @@ from checks import TIMEOUT_S, TestError, wait_for
 
 NODES = ("n1", "n2", "n3")
 ANY_PORTS = ("--http", "127.0.0.1:0", "--quic", "127.0.0.1:0")
-# Allows the old build to set up its Python runtime on a busy machine.
+# Allows the nodes to compile the Python interpreter on a busy machine.
 COMMAND_TIMEOUT_S = 1800
 
 

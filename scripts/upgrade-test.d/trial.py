@@ -35,7 +35,9 @@ class Trial:
         if "c" in languages:
             for source in GUESTS.glob("*.c"):
                 self.compile(source.stem, str(source), "-lblas")
-            self.compile("mappings", str(REPO / "tests/guests/mappings/program.c"))
+            mappings = str(REPO / "tests/guests/mappings/program.c")
+            self.compile("mappings", mappings)
+            self.compile("sanitized", mappings, "-fsanitize=address")
             self.compile("job-lp64", str(GUESTS / "job.c"), "-mlp64")
             self.compile("counter-lp64", str(GUESTS / "counter.c"), "-mlp64")
             self.upload("job", self.modules["job"])
