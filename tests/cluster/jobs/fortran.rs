@@ -139,6 +139,14 @@ fn array_sections_work_in_non_blocking_calls() {
 }
 
 #[test]
+fn a_section_whose_request_is_completed_in_c_causes_a_warning() {
+    let Some(workspace) = Workspace::new() else { return };
+    workspace.shell("faasm mpifort foreign_wait.f90 foreign_wait_c.c -o program.wasm");
+    let output = workspace.shell("faasm mpirun --timeout 120s -n 1 program.wasm 2>&1");
+    assert!(output.contains("no call from Fortran completed the operation"), "{output}");
+}
+
+#[test]
 fn a_solver_continues_from_checkpoints_on_other_nodes() {
     let Some(workspace) = Workspace::new() else { return };
     workspace.shell(r#"faasm mpifort "$ROOT"/examples/heat_mpi.f90 -o heat.wasm"#);

@@ -179,6 +179,8 @@ void *faasm_mpi_contiguous(struct faasm_mpi_call *call, const CFI_cdesc_t *buffe
 void faasm_mpi_load_sections(struct faasm_mpi_section *sections);
 void faasm_mpi_store_sections(struct faasm_mpi_section *sections);
 void faasm_mpi_finish_sections(struct faasm_mpi_section *sections);
+// Whether MPI has written data to the copies that has not been copied back.
+bool faasm_mpi_has_unstored_data(const struct faasm_mpi_section *sections);
 
 // ---- pending.c: sections that outlive their call.
 

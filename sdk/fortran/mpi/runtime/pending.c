@@ -5,6 +5,7 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <string.h>
 
 // Handles have a slot number in their low bits, so this many requests rarely collide.
@@ -188,4 +189,21 @@ void faasm_mpi_communicated(void)
             PMPI_Request_free(&tested->owner.request);
         faasm_mpi_finish_sections(sections_of(tested));
     }
+}
+
+// The C functions are imports, so the bindings cannot observe an operation that C completes.
+__attribute__((destructor)) static void warn_of_unstored_data(void)
+{
+    if (!pending)
+        return;
+    bool is_unstored = false;
+    pthread_mutex_lock(&lock);
+    for (int i = 0; i < BUCKETS; i++)
+        for (operation *left = buckets[i]; left; left = left->next)
+            is_unstored |= faasm_mpi_has_unstored_data(sections_of(left));
+    pthread_mutex_unlock(&lock);
+    if (is_unstored)
+        fputs("faasm: warning: data that MPI received for a non-contiguous array section never "
+              "reached the array, because no call from Fortran completed the operation\n",
+              stderr);
 }

@@ -145,6 +145,14 @@ void faasm_mpi_store_sections(struct faasm_mpi_section *sections)
             copy(sections, false);
 }
 
+bool faasm_mpi_has_unstored_data(const struct faasm_mpi_section *sections)
+{
+    for (; sections; sections = sections->next)
+        if (sections->known && memcmp(sections->known, sections->data, sections->size) != 0)
+            return true;
+    return false;
+}
+
 void faasm_mpi_finish_sections(struct faasm_mpi_section *sections)
 {
     faasm_mpi_store_sections(sections);
