@@ -118,6 +118,22 @@ class Snapshots(unittest.TestCase):
         expected = json.loads(native.output([native.PYTHON, "-c", program], native.environment(native.NUMPY)))
         self.assertEqual(draws_of_calls(setup, draw), [expected] * 3)
 
+    def test_an_assigned_state_is_kept_unless_it_came_from_a_generator_without_a_seed(self) -> None:
+        setup = (
+            "r = np.random; r.set_state(r.RandomState(1).get_state()); "
+            "kinds = [r.MT19937, r.PCG64, r.PCG64DXSM, r.Philox, r.SFC64]; "
+            "kept = [kind() for kind in kinds]; [setattr(it, 'state', type(it)(2).state) for it in kept]; "
+            "renewed = [kind(3) for kind in kinds]; [setattr(it, 'state', type(it)().state) for it in renewed]; "
+            "legacy = r.RandomState(); saved = legacy.get_state(); legacy.seed(4); legacy.set_state(saved); "
+            "all = [r, *map(r.Generator, kept + renewed), legacy]"
+        )
+        draw = "[source.random() for source in all]"
+        program = f"import numpy as np; {setup}; print({draw})"
+        expected = json.loads(native.output([native.PYTHON, "-c", program], native.environment(native.NUMPY)))
+        calls = draws_of_calls(setup, draw)
+        self.assertEqual([call[:6] for call in calls], [expected[:6]] * 3)
+        self.assertEqual(len({number for call in calls for number in call[6:]}), 18)
+
 
 @needs_numpy
 class State(unittest.TestCase):
