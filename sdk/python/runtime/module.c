@@ -181,7 +181,7 @@ PyObject *faasm_py_create_module(void)
     PyObject *module = PyModule_Create(&definition);
     if (module != NULL && (faasm_py_add_state(module) != 0 || faasm_py_add_scheduling(module) != 0 ||
                            faasm_py_add_lifecycle(module) != 0 || faasm_py_add_actors(module) != 0 ||
-                           faasm_py_add_supervision(module) != 0))
+                           faasm_py_add_supervision(module) != 0 || faasm_py_add_immortal(module) != 0))
         Py_CLEAR(module);
     return module;
 }

@@ -23,6 +23,7 @@ int faasm_py_add_scheduling(PyObject *module);
 int faasm_py_add_lifecycle(PyObject *module);
 int faasm_py_add_actors(PyObject *module);
 int faasm_py_add_supervision(PyObject *module);
+int faasm_py_add_immortal(PyObject *module);
 
 // Raises the exception for a FAASM_E* code, and returns NULL. `subject` is a key or a name, or NULL.
 PyObject *faasm_py_raise(int64_t code, const char *operation, const char *subject);

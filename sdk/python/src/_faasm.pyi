@@ -5,6 +5,7 @@ for an error code, and release the GIL if they can block. A timeout of -1 ms mea
 """
 
 from collections.abc import Callable
+from types import ModuleType
 from typing import Any, final
 
 from _typeshed import ReadableBuffer, WriteableBuffer
@@ -108,6 +109,9 @@ def randomize_on_restore(address: int, size: int, /) -> None:
 
 def reserve_heap(size: int, /) -> None:
     """Grows the memory until the heap has a free block of this size."""
+
+def make_immortal(*modules: ModuleType) -> None:
+    """Stops counting the references to modules, and to their classes, functions and constants."""
 
 def environment() -> bytes:
     """Returns the C library's variables, separated by NUL."""

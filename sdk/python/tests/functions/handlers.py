@@ -137,6 +137,26 @@ class Restoring(unittest.TestCase):
         milliseconds = float(project.output())
         self.assertLess(milliseconds, (time.time() - started) * 1000)
 
+    def test_only_the_definitions_of_the_runtime_are_immortal(self) -> None:
+        project = Project("immortal", """
+            import gc, json, sys, weakref
+            class Resource:
+                pass
+            def own():
+                pass
+            json.patched, json.resource, json.resources = (lambda: None), Resource(), [Resource()]
+            references = [weakref.ref(it) for it in (own, json.patched, json.resource, *json.resources)]
+            def faasm_main():
+                global own
+                del own, json.patched, json.resource, json.resources
+                freed = [reference() is None for reference in references]
+                gc.unfreeze()
+                gc.collect()
+                immortal = [sys.getrefcount(it) > 1 << 20 for it in (json, json.loads, json.JSONDecoder)]
+                return json.dumps([freed, immortal])
+        """)
+        self.assertEqual(project.output(), "[[true, true, true, true], [true, true, true]]")
+
     def test_the_module_is_imported_only_at_upload(self) -> None:
         project = Project("once", "import os\ntoken = os.urandom(8).hex()\nfaasm_main = lambda: token")
         self.assertEqual(project.output(), project.output())

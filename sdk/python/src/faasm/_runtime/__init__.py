@@ -2,6 +2,7 @@
 
 - `program` reads the entry and decides how to run it, with the help of `syntax`.
 - `preload` imports the libraries of a script ahead of its calls.
+- `immortal` keeps calls from writing to the reference counts of the runtime's definitions.
 - `restore` and `randomness` give a call from a snapshot its own environment and random numbers.
 - `fork_hooks` tells libraries that the call is a copy of a process.
 - `shutdown` replaces the interpreter's finalisation.
@@ -22,7 +23,7 @@ import sys
 import _faasm
 
 from .. import _snapshot
-from . import fork_hooks, patches, program, randomness, restore, shutdown
+from . import fork_hooks, immortal, patches, program, randomness, restore, shutdown
 
 # An instance is reused only if its memory has not grown, so the snapshot includes a free heap of this size.
 FREE_HEAP_BYTES = 8 << 20
@@ -70,6 +71,7 @@ def prepare_snapshot() -> int:
     randomness.renew_in_calls()
     restore.prepare()
     shutdown.freeze()
+    immortal.mark_runtime()
     _faasm.reserve_heap(FREE_HEAP_BYTES)
     return 0
 
