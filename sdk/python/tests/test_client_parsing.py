@@ -59,6 +59,24 @@ class Responses(unittest.TestCase):
             self.assertEqual((response.status, parser.frames.logs), (200, [b"one", b"\r\n"]))
             self.assertEqual((outcome.output, outcome.result, outcome.node), (b"", 3, "n2"))
 
+    def test_an_announcement_has_the_call_id_and_no_log(self) -> None:
+        fields = f"content-type: {FRAMES_TYPE}\r\nfaasm-call-id: 1a\r\ntransfer-encoding: chunked"
+        response, parser = parse(f"HTTP/1.1 200 OK\r\n{fields}\r\n\r\n5\r\nL\0\0\0\0\r\n".encode(), 4096)
+        self.assertIsNone(response)
+        self.assertEqual((parser.frames.call_id, parser.frames.logs), ("1a", []))
+
+    def test_the_call_id_may_have_any_position_and_spelling(self) -> None:
+        for fields, call_id in [
+            (b"faasm-call-id: 1a\r\ncontent-length: 1", "1a"),
+            (b"faasm-call-id: 2b\r\ncontent-length: 1", "2b"),
+            (b"content-length: 1\r\nfaasm-call-id: 3c", "3c"),
+            (b"Faasm-Call-Id:4d\r\nContent-Length: 1", "4d"),
+            (b"faasm-call-id:  5E \r\ncontent-length: 1", "5e"),
+            (b"content-length: 1", None),
+        ]:
+            response, parser = parse(b"HTTP/1.1 200 OK\r\n%b\r\n\r\nx" % fields, 4096)
+            self.assertEqual((response.body, parser.call_id), (b"x", call_id))
+
     def test_malformed_responses_are_rejected(self) -> None:
         for rest in (
             b"content-length: -1\r\n\r\n",

@@ -1,12 +1,14 @@
 """The parts of task scheduling that need no cluster: options, admission and channels."""
 
 import functools
+import pickle
 import unittest
 import warnings
 from unittest import mock
 
 import support  # noqa: F401 - Selects this checkout.
 
+from faasm._tasks import values
 from faasm._tasks.options import Options
 from faasm._tasks.protocol import DeclaredResource, ResourceClaim
 from faasm._tasks.session.spool import Spool
@@ -142,6 +144,21 @@ class Timeouts(unittest.TestCase):
             error, task = LimitExceededError(detail), mock.Mock()
             error.limit, task._runner.backend.has_scheduling.return_value = limit, is_finalized
             self.assertEqual(Task._is_timeout(task, error), expected)
+
+
+class PickledDefinitions(unittest.TestCase):
+    @mock.patch.dict(values.bytecode_cache)
+    def test_the_pickle_is_reused_until_a_task_returns_the_bytecode(self):
+        definition = values.Definition(b"digest", (b"sources", None), b"data", [])
+        self.assertIs(definition.dumps(), definition.dumps())
+        values.cache_bytecode({b"sources": b"bytecode"})
+        self.assertEqual(pickle.loads(definition.dumps()).code.bytecode, b"bytecode")
+
+    def test_its_references_are_pickled_as_they_are_now(self):
+        definition = values.Definition(b"digest", (b"sources", None), b"data", [1])
+        definition.dumps()
+        definition.refs[0] = 2
+        self.assertEqual(pickle.loads(definition.dumps()).refs, [2])
 
 
 class Copies(unittest.TestCase):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import math
 from typing import TYPE_CHECKING, Protocol
@@ -114,6 +115,12 @@ def scheduling_query(wanted: Scheduling) -> bytes:
     return "".join(f"&{key}={quote(str(value), safe='')}" for key, value in query.items() if value is not None).encode()
 
 
+@functools.lru_cache(maxsize=64)  # The successful calls of one node all have the same summary.
+def _parse_summary(payload: bytes) -> tuple[int, str]:
+    summary = json.loads(payload)
+    return summary["result"], summary["node"]
+
+
 class FrameDecoder:
     """Decodes the response of a call that has a log."""
 
@@ -135,12 +142,13 @@ class FrameDecoder:
             kind, payload = buffer[:1], bytes(memoryview(buffer)[FRAME_HEADER_BYTES:end])
             del buffer[:end]
             if kind == b"L":
-                self.logs.append(payload)
+                if payload:  # An empty frame only announces the call.
+                    self.logs.append(payload)
             elif kind == b"O":
                 self._output = payload
             elif kind == b"R":
-                summary = json.loads(payload)
-                self.outcome = CallResult(self._output, summary["result"], self.call_id, summary["node"])
+                result, node = _parse_summary(payload)
+                self.outcome = CallResult(self._output, result, self.call_id, node)
             elif kind == b"E":
                 self.outcome = Response(500, {}, payload).error()
 

@@ -29,12 +29,15 @@ MAX_HEAD_BYTES = 1 << 16
 # The limit on a function's output.
 MAX_BODY_BYTES = 1 << 30
 
+# The header as a node sends it. A proxy may change its case or spacing.
+_CALL_ID_FIELD = b"\r\nfaasm-call-id: "
+
 _READ = selectors.EVENT_READ
 _READ_WRITE = selectors.EVENT_READ | selectors.EVENT_WRITE
 _WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 
-@functools.lru_cache(maxsize=16)  # The responses to messages differ only in their date and length.
+@functools.lru_cache(maxsize=16)  # Without the call id, most heads differ only in their date and length.
 def _parse_head(head: bytes) -> tuple[int, dict[str, str]]:
     lines = head.decode("latin-1").lower().split("\r\n")
     headers = {}
@@ -47,11 +50,12 @@ def _parse_head(head: bytes) -> tuple[int, dict[str, str]]:
 class ResponseParser:
     """Parses one response incrementally. Malformed input raises `ValueError` or `LookupError`."""
 
-    __slots__ = ("_body", "_chunk_left", "_decoder", "_pending", "frames", "headers", "status", "unfilled")
+    __slots__ = ("_body", "_chunk_left", "_decoder", "_pending", "call_id", "frames", "headers", "status", "unfilled")
 
     def __init__(self, is_batch: bool = False) -> None:
         self._decoder = BatchDecoder if is_batch else FrameDecoder
         self.status = 0
+        self.call_id: str | None = None
         self.frames: FrameDecoder | None = None
         # The part of a body of known length that is still missing. It is received in place.
         self.unfilled: memoryview | None = None
@@ -67,10 +71,13 @@ class ResponseParser:
         head, separator, rest = data.partition(b"\r\n\r\n")
         if not separator:
             return self._keep(data)
-        self.status, headers = _parse_head(head)
+        before, _, after = head.partition(_CALL_ID_FIELD)
+        call_id, line_end, after = after.partition(b"\r\n")
+        self.status, headers = _parse_head(before + line_end + after)
         self.headers = headers
+        self.call_id = call_id.decode("latin-1").strip().lower() or headers.get("faasm-call-id")
         if headers.get("content-type") == FRAMES_TYPE:
-            self.frames = self._decoder(headers.get("faasm-call-id"))
+            self.frames = self._decoder(self.call_id)
         if "transfer-encoding" in headers:
             self._body = io.BytesIO()
             return self._feed_chunks(rest)
@@ -92,27 +99,35 @@ class ResponseParser:
         return None if self.unfilled else self._complete(self._body.getvalue())
 
     def _feed_chunks(self, data: bytes) -> Response | None:
+        pieces: list[bytes] = []
         at = 0
+        is_complete = False
         while at < len(data):
             if self._chunk_left:
-                piece = memoryview(data)[at : at + self._chunk_left]
-                (self.frames.feed if self.frames else self._body.write)(piece)
+                piece = data[at : at + self._chunk_left]
+                pieces.append(piece)
                 self._chunk_left -= len(piece)
                 at += len(piece)
+                if data[at : at + 2] == b"\r\n":
+                    at += 2
                 continue
             end = data.find(b"\r\n", at)
             if end < 0:
-                return self._keep(data[at:])
-            # An empty line follows each chunk.
+                break
+            # An empty line follows each chunk, and may arrive after it.
             if end > at:
                 self._chunk_left = int(data[at:end].partition(b";")[0], 16)
                 if not 0 <= self._chunk_left <= MAX_BODY_BYTES:
                     raise ValueError("invalid chunk size")
                 if self._chunk_left == 0:
                     is_complete = data.endswith(b"\r\n\r\n", end)
-                    return self._complete(self._body.getvalue()) if is_complete else self._keep(data[at:])
+                    break
             at = end + 2
-        return None
+        # The header and the payload of a frame are separate chunks, which are faster to decode together.
+        (self.frames.feed if self.frames else self._body.write)(b"".join(pieces))
+        if is_complete:
+            return Response(self.status, self.headers, self._body.getvalue())
+        return self._keep(data[at:])
 
     def _keep(self, data: bytes) -> Response | None:
         if len(data) > MAX_HEAD_BYTES:

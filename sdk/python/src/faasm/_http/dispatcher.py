@@ -360,8 +360,10 @@ def _outcome(response: Response, parser: ResponseParser) -> CallResult | FaasmEr
     if response.status != 200:
         return response.error()
     if parser.frames is None:
+        if parser.call_id is None:
+            raise ValueError("the response has no call id")
         headers = response.headers
-        return CallResult(response.body, int(headers["faasm-result"]), headers["faasm-call-id"], headers["faasm-node"])
+        return CallResult(response.body, int(headers["faasm-result"]), parser.call_id, headers["faasm-node"])
     if parser.frames.outcome is None:
         raise ValueError("the response ended without an outcome")
     return parser.frames.outcome

@@ -102,7 +102,8 @@ def _reader() -> types.FrameType:
 
 def watch() -> None:
     """Starts to record the variables that code finds unset."""
-    os.environ.__class__ = _GuardedEnviron
+    if type(os.environ) is not _GuardedEnviron:
+        os.environ.__class__ = _GuardedEnviron
 
 
 def adopt(context: Context) -> None:

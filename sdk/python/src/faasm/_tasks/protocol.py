@@ -116,9 +116,12 @@ class Request:
 
     def encode(self) -> bytes:
         """Returns the input of the call."""
-        fields = {**vars(self), "context": _fields(self.context), "deployment": _fields(self.deployment)}
+        fields = vars(self).copy()
+        fields["context"] = _fields(self.context)
+        fields["deployment"] = _fields(self.deployment)
         if type(self.function) is Definition:
-            fields.update(digest=self.function.digest, function=pickle.dumps(self.function, 5))
+            fields["digest"] = self.function.digest
+            fields["function"] = self.function.dumps()
         return pickle.dumps([*fields.values()], 5)
 
     @classmethod

@@ -29,6 +29,7 @@ _uploaded: weakref.WeakValueDictionary[tuple[str, int, int], Stored] = weakref.W
 # In a task: what it and its nested tasks have written, in order.
 _written: list[WrittenFile] = []
 _open_writers: weakref.WeakSet[_Writer] = weakref.WeakSet()
+_has_opened_writer = False
 
 
 class DriverFile:
@@ -53,7 +54,9 @@ class DriverFile:
 
 class _Writer(io.BytesIO):
     def __init__(self, path: str, mode: str) -> None:
+        global _has_opened_writer
         super().__init__()
+        _has_opened_writer = True
         self.name = path
         self._mode = mode
         _open_writers.add(self)
@@ -108,10 +111,13 @@ def content_of(path: str, encoder: Encoder) -> bytes | values.ValueRef[bytes]:
     return values.ValueRef(stored)
 
 
+def may_have_written() -> bool:
+    """Tells whether `take_written` may return anything."""
+    return _has_opened_writer or bool(_written)
+
+
 def take_written(encode: Callable[[bytes], values.Serialized]) -> list[WrittenFile]:
     """In a task, returns the files for its reply."""
-    if not _open_writers and not _written:
-        return []  # Iterating over a weak set would take a tenth of a small task's time.
     for writer in list(_open_writers):
         writer.close()
     files = [file._replace(content=encode(file.content)) if type(file.content) is bytes else file for file in _written]

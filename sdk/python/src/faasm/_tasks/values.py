@@ -110,7 +110,7 @@ class KnownClass:
 class Definition:
     """A function or class by value, with everything that it refers to. It is pickled once for many tasks."""
 
-    __slots__ = ("code", "data", "digest", "load_times", "refs", "value")
+    __slots__ = ("_pickle", "code", "data", "digest", "load_times", "refs", "value")
 
     def __init__(
         self, digest: bytes, code: tuple[bytes, bytes | None], data: bytes | Stored, refs: list[Serialized]
@@ -122,11 +122,23 @@ class Definition:
         self.value: Any = None
         # On the driver: how many tasks reported a slow load, and the sum of the durations.
         self.load_times = (0, 0.0)
+        # The bytecode in the cached pickle, and that pickle.
+        self._pickle: tuple[bytes | None, bytes] | None = None
 
     def __reduce__(self) -> tuple[Any, ...]:
-        sources = self.code.sources
-        code = (sources, self.code.bytecode or bytecode_cache.get(sources))
-        return Definition, (self.digest, code, self.data, self.refs)
+        return Definition, (self.digest, (self.code.sources, self._bytecode()), self.data, self.refs)
+
+    def _bytecode(self) -> bytes | None:
+        return self.code.bytecode or bytecode_cache.get(self.code.sources)
+
+    def dumps(self) -> bytes:
+        """Returns the pickle of this object."""
+        if self.refs or type(self.data) is not bytes:
+            return pickle.dumps(self, 5)  # It refers to objects that may change.
+        bytecode, cached = self._bytecode(), self._pickle
+        if cached is None or cached[0] is not bytecode:
+            cached = self._pickle = bytecode, pickle.dumps(self, 5)
+        return cached[1]
 
     def load(self) -> Any:
         """Returns the function or class."""

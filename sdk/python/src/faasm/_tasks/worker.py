@@ -22,7 +22,7 @@ from .errors import add_hint
 from .inheritance import log_files, missed_variables
 from .overrides import Override
 from .printing import abandoned_calls, output
-from .protocol import VERSION, Context, Reply, Request
+from .protocol import VERSION, Context, Reply, Request, WrittenFile
 from .refs import interrupt
 from .serialization.dependencies import COMMON_MODULES
 from .serialization.encoder import SCALARS, Definitions, Encoder
@@ -221,7 +221,8 @@ def _report_side_effects(request: Request, reply: Reply) -> None:
         current.existing.detach()
         reply.warnings += current.existing.warnings
         reply.retained_keys = list(current.existing.target.store().retained)
-    reply.written_files = sent_files.take_written(lambda content: _encoder(request.origin).encode_result(content))
+    if sent_files.may_have_written():
+        reply.written_files = _take_written_files(request.origin)
     if driver_files is not None and driver_files.uses_tmp:
         reply.scratch_files = driver_files.scratch_entries()
     if isinstance(output.captured, bytearray):
@@ -237,6 +238,10 @@ def _report_side_effects(request: Request, reply: Reply) -> None:
     if values.load_times:
         reply.bytecode = values.compiled
         reply.load_times = {key: seconds for key, seconds in values.load_times.items() if seconds > _SLOW_LOAD_SECONDS}
+
+
+def _take_written_files(origin: str) -> list[WrittenFile]:
+    return sent_files.take_written(lambda content: _encoder(origin).encode_result(content))
 
 
 def _encoder(origin: str) -> Encoder:

@@ -14,6 +14,7 @@ The function of an actor class belongs to one driver, and each environment uploa
 from __future__ import annotations
 
 import contextlib
+import functools
 import re
 import sys
 import tempfile
@@ -79,6 +80,13 @@ class _Environment:
 
 def _spec(name: str) -> object:
     return getattr(sys.modules.get(name), "__spec__", None)
+
+
+@functools.lru_cache(maxsize=1)  # Every submission needs them three times.
+def _limits(cores: int, node_cores: int, memory: int, max_calls: int) -> Limits:
+    most = max_calls // _EARLY_DIVISOR
+    early = min(max(_MIN_EARLY, _EARLY_PER_CORE * cores), most)
+    return Limits(cores, early, memory // _EARLY_DIVISOR, most, node_cores, memory)
 
 
 def _reasons_in(error: str, modules: Modules) -> str:
@@ -148,16 +156,16 @@ class Deployer:
     def declared_resources(self) -> dict[str, DeclaredResource]:
         """The driver's own replace those of the nodes."""
         on_nodes = self._backend.capacity().named_resources
+        if not on_nodes and not self._backend.own_resources:
+            return {}
         declared = {name: DeclaredResource(CLUSTER_HOLDERS, it.amount) for name, it in on_nodes.items()}
         for name, amount in self._backend.own_resources.items():
             declared[name] = DeclaredResource(self._session.store.prefix + SESSION_HOLDERS, amount)
         return declared
 
     def limits(self) -> Limits:
-        capacity, most = self._backend.capacity(), self._backend.max_calls // _EARLY_DIVISOR
-        cores, memory = capacity.cores, capacity.memory
-        early = min(max(_MIN_EARLY, _EARLY_PER_CORE * cores), most)
-        return Limits(cores, early, memory // _EARLY_DIVISOR, most, capacity.node_cores, memory)
+        capacity = self._backend.capacity()
+        return _limits(capacity.cores, capacity.node_cores, capacity.memory, self._backend.max_calls)
 
     def prepare(self, variant: Variant, dependencies: Dependencies) -> Deployment:
         current = self._current

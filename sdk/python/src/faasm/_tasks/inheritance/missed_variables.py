@@ -41,8 +41,10 @@ def _module_of(frame: types.FrameType) -> str:
 def record_read(name: str, reader: types.FrameType) -> None:
     """Notes that code has found a variable unset."""
     global _has_new_reads
-    _has_new_reads = True
     readers = _by_imports if is_taking_snapshot() else _by_call
+    if readers is _by_imports and _IRRELEVANT.fullmatch(name):
+        return  # Every task would have to check it.
+    _has_new_reads = True
     if len(readers) < _MAX_RECORDED:
         readers.setdefault(name, _module_of(reader))
 
@@ -78,9 +80,15 @@ def has_new_reads() -> bool:
 def take_warnings(context: Context) -> list[str]:
     """Returns a warning for each variable that was missed, and that has had none."""
     global _has_new_reads
-    if not _has_new_reads or is_taking_snapshot():
+    if not _has_new_reads:
+        return []
+    # The warm-up of a snapshot runs this check too, but leaves the reads to the calls.
+    may_have_missed = _may_have_missed(context)
+    if is_taking_snapshot():
         return []
     _has_new_reads = False
+    if not may_have_missed:
+        return []
     withheld = context.withheld_names.split("=")
     missed = {name: _by_call[name] for name in _by_call.keys() & withheld} if _by_call else {}
     _by_call.clear()
@@ -93,6 +101,20 @@ def take_warnings(context: Context) -> list[str]:
     names = sorted(name for name in missed.keys() - _reported if name and not _IRRELEVANT.fullmatch(name))
     _reported.update(names)
     return [_warning(name, missed[name], is_sent=name in context.environment) for name in names]
+
+
+def _may_have_missed(context: Context) -> bool:
+    """A fast check without false negatives. Most tasks need it, because the standard library looks for variables."""
+    withheld = context.withheld_names
+    for name in _by_imports:
+        if name in withheld or name in context.environment:
+            return True
+    if _by_loops:
+        withheld = withheld.upper()
+        for pattern in _by_loops:
+            if pattern.removesuffix("*") in withheld:
+                return True
+    return bool(_by_call)
 
 
 def _matches(pattern: str, name: str) -> bool:

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import collections
 import math
-from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Generic, NamedTuple, TypeAlias, TypeVar
 
 if TYPE_CHECKING:
     from ..protocol import ResourceClaim
@@ -42,11 +42,8 @@ class Limits(NamedTuple):
     memory: int = 0
 
 
-class _Demand(NamedTuple):
-    """What the tasks of one queue hold."""
-
-    cpus_millis: int | None
-    claims: tuple[ResourceClaim, ...]
+# What the tasks of one queue hold: their cores in thousandths, and their named resources.
+_Demand: TypeAlias = "tuple[int | None, tuple[ResourceClaim, ...]]"
 
 
 class Admission(Generic[T]):
@@ -54,9 +51,9 @@ class Admission(Generic[T]):
 
     def __init__(self) -> None:
         # No queue is empty.
-        self._queues: dict[_Demand, collections.deque[T]] = {}
+        self._queues: dict[_Demand, collections.deque[T]] = collections.defaultdict(collections.deque)
         # The tasks in flight, by their cores in thousandths, and by their named resources.
-        self._counts: collections.Counter[int | None] = collections.Counter()
+        self._counts: dict[int | None, int] = collections.defaultdict(int)
         self._claim_counts: collections.Counter[tuple[ResourceClaim, ...]] = collections.Counter()
         self._running: dict[T, _Demand] = {}
         # With their bytes.
@@ -76,7 +73,7 @@ class Admission(Generic[T]):
         if task not in self._early_running:
             if self._early_queue.pop(task, None) or self._deferred.pop(task, None):
                 self._has_progressed = True
-            queue = self._queues.setdefault(_Demand(cpus_millis, claims), collections.deque())
+            queue = self._queues[cpus_millis, claims]
             (queue.appendleft if is_retry else queue.append)(task)
 
     def add_early(self, task: T, size: int, is_deferred: bool = False) -> None:

@@ -305,7 +305,8 @@ class Task:
             target.store().adopt(handle(key))
         if reply.retained_keys:
             target.store().retained.update(reply.retained_keys)
-        values.cache_bytecode(reply.bytecode)
+        if reply.bytecode:
+            values.cache_bytecode(reply.bytecode)
         for entry in self.encoder.entries:
             if seconds := reply.load_times.get(entry.definition.digest):
                 target.observe(entry.definition, seconds, self.options.variant, may_block=False)
