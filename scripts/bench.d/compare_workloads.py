@@ -3,9 +3,11 @@
 import itertools
 import json
 import os
+import re
 import subprocess
 import sys
 import time
+import urllib.request
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -25,8 +27,10 @@ Workloads = Iterator[tuple[str, Measurement]]
 class BuildCluster(Cluster):
     """A cluster of one build, which also compiles its guests."""
 
-    def __init__(self, nodes: int, binary: str, cache: str | None = None) -> None:
+    def __init__(self, nodes: int, binary: str, cache: str | None, package: str | None) -> None:
         self.binary = binary
+        # The directory that has the Python client of this build.
+        self.package = package
         self.environment = os.environ | {"FAASM": binary} | ({"FAASM_CACHE": cache} if cache else {})
         super().__init__(nodes)
 
@@ -53,6 +57,15 @@ class BuildCluster(Cluster):
 
     def url(self, function: str, node: int = 0) -> str:
         return f"http://{self.nodes[node]['http']}/v1/functions/bench/{function}/invoke"
+
+    def completed_calls(self) -> float:
+        """Returns the number of calls that have succeeded on any node."""
+        total = 0.0
+        for node in self.nodes:
+            with urllib.request.urlopen(f"http://{node['http']}/metrics", timeout=10) as response:
+                text = response.read().decode()
+            total += sum(map(float, re.findall(r'^faasm_calls_ended_total\{result="ok"\} (\S+)', text, re.MULTILINE)))
+        return total
 
 
 def reciprocal(measure: Callable[..., float], *arguments: object) -> Measurement:
@@ -84,9 +97,26 @@ def pair(cluster: BuildCluster) -> Workloads:
     yield from chained_calls(cluster, "two nodes: unpinned")
 
 
+def durable_burst(cluster: BuildCluster, clients: int) -> tuple[float, float]:
+    """Returns the microseconds for each durable call until it is accepted, and until all have completed.
+
+    The cluster accepts calls faster than it runs them, and its backlog must not delay the other build's turn.
+    """
+    before = cluster.completed_calls()
+    start = time.monotonic()
+    accepted_per_second = wrk(cluster.url("noop") + "?async", clients, 2)[2]
+    # This call queues behind the backlog.
+    last = cluster.run("invoke", "bench/noop", "--async").strip()
+    cluster.run("status", last, "--wait", "60s")
+    seconds = time.monotonic() - start
+    return 1e6 / accepted_per_second, 1e6 * seconds / (cluster.completed_calls() - before)
+
+
 def remote(cluster: BuildCluster) -> Workloads:
     yield from chained_calls(cluster, "remote", "--pin", "n2")
-    yield from requests("durable call accepted", cluster.url("noop") + "?async", 256)
+    yield "durable call accepted (µs)", lambda: wrk(cluster.url("noop") + "?async", 1, 1)[0]
+    yield "durable call accepted, 256 clients (µs)", lambda: durable_burst(cluster, 256)[0]
+    yield "durable call completed, 256 clients (µs)", lambda: durable_burst(cluster, 256)[1]
 
 
 def scale(cluster: BuildCluster) -> Workloads:
@@ -169,6 +199,25 @@ def threads(cluster: BuildCluster) -> Workloads:
         yield f"threads: {operation} (µs)", partial(cluster.job, "threads", operation, 1)
 
 
+def python(cluster: BuildCluster) -> Workloads:
+    assert cluster.package is not None, "the part should have been skipped"
+    # These would select another cluster, or another build's package for the tasks.
+    ignored = ("FAASM_CLUSTER", "FAASM_TOKEN", "FAASM_CA", "FAASM_PYTHON_SDK")
+    environment = {name: value for name, value in cluster.environment.items() if name not in ignored}
+    environment.update(FAASM_DATA_DIR=cluster.dir, PYTHONPATH=os.path.abspath(cluster.package))
+    cluster.run("upgrade", "wait")
+    command = [sys.executable, os.path.join(HERE, "compare_tasks.py")]
+    with subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as driver:
+
+        def measure(request: str) -> float:
+            assert driver.stdin is not None and driver.stdout is not None
+            print(request, file=driver.stdin, flush=True)
+            return float(driver.stdout.readline() or sys.exit(f"the Python driver of {cluster.binary} failed"))
+
+        yield "Python task (µs)", partial(measure, "latency 200")
+        yield "Python task, 2,000 at once (µs)", partial(measure, "batch 2000")
+
+
 # The number of nodes and the workloads of each part.
 PARTS = {
     part.__name__: (nodes, part)
@@ -181,5 +230,6 @@ PARTS = {
         (files, 3),
         (mpi, 3),
         (threads, 1),
+        (python, 1),
     )
 }
