@@ -11,6 +11,7 @@ readonly release_binary=${step_dir%/*}/release-build/bin/faasm
 # What the README's Python example prints.
 readonly sum_of_squares=332833500
 
+failed_parts=()
 work=$(mktemp -d "${TMPDIR:-/tmp}/faasm-release-XXXXXX")
 readonly work
 trap 'rm -rf "$work"' EXIT
@@ -37,6 +38,32 @@ expect_output() {
     echo "$output"
 }
 
+# once PART COMMAND... runs a part of a long step. If it passed before the step was interrupted, it only prints that output.
+# A failure does not stop the step, which must end with `require_all_parts`.
+once() {
+    local output=$step_dir/$1.output status
+    say "$1"
+    if [ -e "$output" ]; then
+        cat "$output"
+    else
+        set +e
+        (set -e && "${@:2}") 2>&1 | tee "$output.partial"
+        status=$?
+        set -e
+        if [ $status = 0 ]; then mv "$output.partial" "$output"; else failed_parts+=("$1"); fi
+    fi
+}
+
+require_all_parts() {
+    [ ${#failed_parts[@]} = 0 ] || fail "these parts failed:$(printf ' "%s"' "${failed_parts[@]}")"
+}
+
+# run_unittest PYTHON ARGUMENT... saves the report of unittest in $work/report, and fails if a test fails or is skipped.
+run_unittest() {
+    "$1" -B -m unittest -v "${@:2}" 2>&1 | tee "$work/report"
+    grep -qx OK "$work/report" || fail "some tests were skipped; the log has the reasons"
+}
+
 # A client starts its own node only if no data directory is selected and the default one has no cluster.
 without_cluster() {
     env -u FAASM_DATA_DIR HOME="$work" FAASM_CACHE="$faasm_cache" "$@"
@@ -58,12 +85,13 @@ as_nobody() {
 
 run_quick_start() {
     faasm setup
+    local -x FAASM_ABI=lp64
     faasm new hello
     cd hello
     expect_output 'Hello, Ada!' without_cluster faasm run --input Ada
     faasm cluster up --nodes 3
     faasm upload
-    expect_output 'Hello, Grace!' faasm invoke admin/hello --input Grace
+    expect_output 'Hello, Grace!' faasm invoke hello --input Grace
     faasm cluster down
     "$repo/tests/kit/report-panics" "$FAASM_DATA_DIR"
     cd ..

@@ -64,6 +64,18 @@ class ReleaseCheck(unittest.TestCase):
             time.sleep(0.02)
         return int((self.root / "pid").read_text())
 
+    def test_a_step_that_is_tried_again_skips_the_parts_that_passed(self):
+        first = "once first sh -c 'echo first >>\"$0\"; echo its output' \"$OLDPWD/../ran\""
+        second = 'second() { test -e "$OLDPWD/../repaired"; echo second >>"$OLDPWD/../ran"; }; once second second'
+        (self.root / "parts").write_text(f'source "{ENGINE}/lib.sh"; {second}; {first}; require_all_parts')
+        self.add_step("suites", "bash ../parts", is_preparation=True)
+        self.check(code=1)
+        self.assertIn('these parts failed: "second"', self.output)
+        (self.root / "repaired").touch()
+        self.check()
+        self.assertEqual(self.executed(), ["suites", "first", "suites", "second"])
+        self.assertIn("its output", next(self.root.glob("state/*/suites.log")).read_text())
+
     def test_a_failure_blocks_only_dependent_steps(self):
         self.add_step("build", "echo disk full; exit 3")
         self.add_step("package", needs=("build",))

@@ -163,7 +163,11 @@ def main() -> int:
     parser.add_argument("--sample", type=int, metavar="N", help="run at most N cases of each test function")
     parser.add_argument("--seed", type=int, default=0, help="choose another sample")
     parser.add_argument("--oracle", action="store_true", help="use process pools instead of a cluster")
+    parser.add_argument("--suites", action="store_true", dest="prints_suites", help="only print the names of the suites")
     options = parser.parse_args()
+    if options.prints_suites:
+        print(*SUITES)
+        return 0
     if unknown := set(options.suites).difference(SUITES):
         parser.error(f"there is no suite named {', '.join(sorted(unknown))}")
     if options.sample is not None and options.sample < 1:

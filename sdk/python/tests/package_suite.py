@@ -137,11 +137,15 @@ def main() -> int:
     parser.add_argument("--all", action="store_true", help="run all tests instead of a sample")
     parser.add_argument("--only", action="append", metavar="GLOB", help="run only the files that match")
     parser.add_argument("--seed", type=int, default=0, help="choose another sample")
+    parser.add_argument("--groups", action="store_true", help="only print the packages that share each function")
     options = parser.parse_args()
     if unknown := set(options.packages).difference(suites):
         parser.error(f"there is no recipe for {', '.join(sorted(unknown))}")
     names = options.packages or [name for name, suite in suites.items() if "passed" in suite]
     groups = [sorted(set(names).difference(*SEPARATE_GROUPS)), *(sorted(it.intersection(names)) for it in SEPARATE_GROUPS)]
+    if options.groups:
+        print(*(",".join(group) for group in groups if group))
+        return 0
     results: list[bool] = []
     with Cluster() as cluster:
         for group in filter(None, groups):
