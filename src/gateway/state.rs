@@ -22,18 +22,20 @@ use crate::input::body::BodyBudget;
 /// Extracts the shared state in a handler.
 pub type Gateway = State<Arc<GatewayState>>;
 
-pub struct GatewayState {
-    pub handles: NodeHandles,
-    pub options: GatewayOptions,
-    /// Renders `/metrics`.
-    pub recorder: PrometheusHandle,
-    pub function_series: parking_lot::Mutex<FunctionSeries>,
-    pub restore: RestoreWatch,
-    /// Memory for request bodies.
-    pub budget: BodyBudget,
-    pub directory: Arc<UserDirectory>,
-    /// Where this node serves endpoints, if it does.
-    pub web: Option<WebListener>,
+faasm_util::thread_safe! {
+    pub struct GatewayState {
+        pub handles: NodeHandles,
+        pub options: GatewayOptions,
+        /// Renders `/metrics`.
+        pub recorder: PrometheusHandle,
+        pub function_series: parking_lot::Mutex<FunctionSeries>,
+        pub restore: RestoreWatch,
+        /// Memory for request bodies.
+        pub budget: BodyBudget,
+        pub directory: Arc<UserDirectory>,
+        /// Where this node serves endpoints, if it does.
+        pub web: Option<WebListener>,
+    }
 }
 
 /// The listener for endpoints.

@@ -42,61 +42,65 @@ use super::views::ValueViews;
 use crate::host::interrupts::InterruptionStore;
 use crate::host::wasi::WasiState;
 
-/// The data of one instance's store. It dereferences to the [`CallResources`], like a lock guard.
-/// Without threads the resources are always available; with threads, only between
-/// [`InstanceState::acquire_resources`] and [`InstanceState::release_resources`] in a host call.
-pub struct InstanceState {
-    /// Chaining and run permit accounting.
-    pub host: Arc<dyn CallHost>,
-    pub call: Arc<CallDescription>,
-    pub control: Arc<CallControl>,
-    pub limits: FunctionLimits,
-    /// The instance's memory; `None` before instantiation, or if threads share the memory.
-    pub memory: Option<Memory>,
-    pub libraries: LoadedLibraries,
-    pub inspection: ThreadInspection,
-    /// The current nesting depth of callbacks into the guest.
-    pub callback_depth: u32,
-    /// The permits for the stacks that callbacks have needed, except those of a pool slot.
-    pub(super) callback_stacks: Vec<MappingPermit>,
-    /// The source of those permits, if the instance is in a pool.
-    pub(super) spare_stacks: Option<Arc<MappingQuota>>,
-    /// The permit for the mappings of an exception heap outside the pools, without threads.
-    pub(super) heap_mapping: Option<MappingPermit>,
-    mappings: Arc<MappingQuota>,
-    /// Initialized on first use.
-    pub clock: OnceLock<UserClock>,
-    /// The guest runtime. `Handle::current` returns the control runtime instead, for its timers.
-    pub workers: Handle,
-    /// The runtime on which host calls spawn tasks.
-    pub control_runtime: Handle,
-    /// Set if the module uses threads.
-    pub thread: Option<GuestThread>,
-    /// When the guest's next timer expires. From then on, its interruptible waits fail.
-    pub interrupt_deadline: Option<tokio::time::Instant>,
-    /// Set while this thread accepts an interruption that it has not received yet.
-    pub(super) interruption_stores: Option<Box<[InterruptionStore]>>,
-    /// If this instance's resident pages are measured, the bytes that are exempt and the budget for
-    /// the rest.
-    pub(super) resident_budget: Option<(u64, Arc<ByteBudget>)>,
-    pub(super) arbiter: Arc<MemoryArbiter>,
-    memory_files: Arc<MemoryFileQuota>,
-    pub(super) mapped_files: Arc<MappedFileCache>,
-    pub(super) is_rank: bool,
-    /// Why this thread's last chained call with options could not be created.
-    pub(super) chain_error: Option<Box<CallError>>,
-    /// Set if the call is a rank with checkpoints.
-    pub(super) unwinder: Option<Box<ThreadUnwinder>>,
-    resources: Option<Box<CallResources>>,
-    /// The number of the job's ranks on this node; 1 for an ordinary function.
-    local_ranks: u32,
-    slices: SliceCounter,
-    ticks: Arc<TickClock>,
-    /// The tick at which the current time slice started.
-    slice_start: u32,
-    /// Created when the call first has to wait for a turn.
-    turns: Option<(LongCallPermit, WorkerClaim)>,
-    gate: Arc<LongCallGate>,
+faasm_util::thread_safe! {
+    /// The data of one instance's store. It dereferences to the [`CallResources`], like a lock
+    /// guard. Without threads the resources are always available; with threads, only between
+    /// [`InstanceState::acquire_resources`] and [`InstanceState::release_resources`] in a host
+    /// call.
+    pub struct InstanceState {
+        /// Chaining and run permit accounting.
+        pub host: Arc<dyn CallHost>,
+        pub call: Arc<CallDescription>,
+        pub control: Arc<CallControl>,
+        pub limits: FunctionLimits,
+        /// The instance's memory; `None` before instantiation, or if threads share the memory.
+        pub memory: Option<Memory>,
+        pub libraries: LoadedLibraries,
+        pub inspection: ThreadInspection,
+        /// The current nesting depth of callbacks into the guest.
+        pub callback_depth: u32,
+        /// The permits for the stacks that callbacks have needed, except those of a pool slot.
+        pub(super) callback_stacks: Vec<MappingPermit>,
+        /// The source of those permits, if the instance is in a pool.
+        pub(super) spare_stacks: Option<Arc<MappingQuota>>,
+        /// The permit for the mappings of an exception heap outside the pools, without threads.
+        pub(super) heap_mapping: Option<MappingPermit>,
+        mappings: Arc<MappingQuota>,
+        /// Initialized on first use.
+        pub clock: OnceLock<UserClock>,
+        /// The guest runtime. `Handle::current` returns the control runtime instead, for its
+        /// timers.
+        pub workers: Handle,
+        /// The runtime on which host calls spawn tasks.
+        pub control_runtime: Handle,
+        /// Set if the module uses threads.
+        pub thread: Option<GuestThread>,
+        /// When the guest's next timer expires. From then on, its interruptible waits fail.
+        pub interrupt_deadline: Option<tokio::time::Instant>,
+        /// Set while this thread accepts an interruption that it has not received yet.
+        pub(super) interruption_stores: Option<Box<[InterruptionStore]>>,
+        /// If this instance's resident pages are measured, the bytes that are exempt and the budget
+        /// for the rest.
+        pub(super) resident_budget: Option<(u64, Arc<ByteBudget>)>,
+        pub(super) arbiter: Arc<MemoryArbiter>,
+        memory_files: Arc<MemoryFileQuota>,
+        pub(super) mapped_files: Arc<MappedFileCache>,
+        pub(super) is_rank: bool,
+        /// Why this thread's last chained call with options could not be created.
+        pub(super) chain_error: Option<Box<CallError>>,
+        /// Set if the call is a rank with checkpoints.
+        pub(super) unwinder: Option<Box<ThreadUnwinder>>,
+        resources: Option<Box<CallResources>>,
+        /// The number of the job's ranks on this node; 1 for an ordinary function.
+        local_ranks: u32,
+        slices: SliceCounter,
+        ticks: Arc<TickClock>,
+        /// The tick at which the current time slice started.
+        slice_start: u32,
+        /// Created when the call first has to wait for a turn.
+        turns: Option<(LongCallPermit, WorkerClaim)>,
+        gate: Arc<LongCallGate>,
+    }
 }
 
 /// The instance that made a host call.

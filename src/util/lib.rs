@@ -14,6 +14,7 @@ pub mod quota;
 pub mod ranges;
 pub mod rendezvous;
 pub mod rlimits;
+mod thread_safe;
 pub mod tls;
 pub mod wake_up;
 pub mod zones;

@@ -28,40 +28,43 @@ pub enum InitPhase {
     Finalized,
 }
 
-/// The MPI objects of a rank. Each group of handlers in [`api`] keeps its state in its own field.
-pub struct MpiRank {
-    pub endpoint: Arc<RankEndpoint>,
-    pub phase: InitPhase,
-    pub handoff: HandoffPredictor,
-    pub polling: TestLoopState,
-    /// `MPI_COMM_WORLD`.
-    pub world: Arc<Communicator>,
-    /// `MPI_COMM_SELF`.
-    pub comm_self: Arc<Communicator>,
-    /// The communicators that the program created.
-    pub comms: HandleTable<Arc<Communicator>, 1>,
-    pub groups: HandleTable<ProcessGroup, 2>,
-    /// Error handlers and classes, info objects and sessions.
-    pub env: api::env::EnvironmentApiState,
-    /// Requests and messages.
-    pub p2p: api::p2p::PointToPointApiState,
-    pub types: api::types::DatatypeApiState,
-    /// User-defined reduction operations.
-    pub coll: api::coll::CollectiveApiState,
-    pub attributes: api::attributes::AttributeApiState,
-    /// Context ids and predefined attributes.
-    pub comm: api::comm::CommApiState,
-    /// The parents, and the channel to the launcher.
-    pub dynamic: api::dynamic::DynamicApiState,
-    /// Windows.
-    pub rma: api::rma::OneSidedApiState,
-    /// Open files.
-    pub io: api::io::FileApiState,
-    /// `None` unless the tool information interface is initialised.
-    pub tools: Option<Box<api::tools::ToolsApiState>>,
-    /// For each thread that has abandoned a call for a checkpoint, the requests that it had
-    /// started.
-    pub interrupted: BTreeMap<Option<u32>, Vec<Arc<RankRequest>>>,
+faasm_util::thread_safe! {
+    /// The MPI objects of a rank. Each group of handlers in [`api`] keeps its state in its own
+    /// field.
+    pub struct MpiRank {
+        pub endpoint: Arc<RankEndpoint>,
+        pub phase: InitPhase,
+        pub handoff: HandoffPredictor,
+        pub polling: TestLoopState,
+        /// `MPI_COMM_WORLD`.
+        pub world: Arc<Communicator>,
+        /// `MPI_COMM_SELF`.
+        pub comm_self: Arc<Communicator>,
+        /// The communicators that the program created.
+        pub comms: HandleTable<Arc<Communicator>, 1>,
+        pub groups: HandleTable<ProcessGroup, 2>,
+        /// Error handlers and classes, info objects and sessions.
+        pub env: api::env::EnvironmentApiState,
+        /// Requests and messages.
+        pub p2p: api::p2p::PointToPointApiState,
+        pub types: api::types::DatatypeApiState,
+        /// User-defined reduction operations.
+        pub coll: api::coll::CollectiveApiState,
+        pub attributes: api::attributes::AttributeApiState,
+        /// Context ids and predefined attributes.
+        pub comm: api::comm::CommApiState,
+        /// The parents, and the channel to the launcher.
+        pub dynamic: api::dynamic::DynamicApiState,
+        /// Windows.
+        pub rma: api::rma::OneSidedApiState,
+        /// Open files.
+        pub io: api::io::FileApiState,
+        /// `None` unless the tool information interface is initialised.
+        pub tools: Option<Box<api::tools::ToolsApiState>>,
+        /// For each thread that has abandoned a call for a checkpoint, the requests that it had
+        /// started.
+        pub interrupted: BTreeMap<Option<u32>, Vec<Arc<RankRequest>>>,
+    }
 }
 
 impl MpiRank {
