@@ -283,7 +283,7 @@ pub fn build_sqlite_function(directory: &Path) -> Option<Vec<u8>> {
         return None;
     }
     let mut compiler = Command::new(root.join("sdk/c/faasm-cc"));
-    compiler.args(["-pthread", "-I"]).arg(prefix.join("include"));
+    compiler.args(["-milp32", "-pthread", "-I"]).arg(prefix.join("include"));
     compiler.arg(root.join("tests/guests/sqlite/entries.c")).arg(library).arg("-o").arg(&module);
     assert!(compiler.status().expect("the compiler should start").success());
     Some(std::fs::read(module).expect("the module should exist"))
