@@ -11,7 +11,7 @@
 //! | [`netns`] | A cluster in network namespaces, for network faults |
 //! | [`client`], [`raw_peer`] | Clients for HTTP and for the protocol between nodes |
 //! | [`actors`] | Clients of actors |
-//! | [`guests`], [`abi`], [`modules`] | Compiled and generated modules |
+//! | [`guests`], [`abi`], [`go`], [`modules`] | Compiled and generated modules |
 //! | [`fanout`] | Fan-outs, and where their children run |
 //! | [`commands`], [`wait`] | Running programs, and polling for a condition |
 
@@ -23,6 +23,7 @@ pub mod commands;
 pub mod elastic;
 pub mod fanout;
 pub mod global_tier;
+pub mod go;
 mod guest_cache;
 pub mod guests;
 pub mod instances;

@@ -1,11 +1,13 @@
 //! The SDKs' support for serving HTTP and calling out, in C, Rust and Go.
 
 use std::io::{BufRead, BufReader};
+use std::path::Path;
 use std::process::Command;
 
 use faasm::api::calls::CALL_HEADER;
-use faasm_harness::{cache_directory, skip};
+use faasm_harness::skip;
 use faasm_testkit::client::agent;
+use faasm_testkit::go;
 use faasm_testkit::guests::guest;
 use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
@@ -28,10 +30,7 @@ impl Site {
     pub fn faasm(&self, line: &str) -> Command {
         let mut command = self.home.faasm(line);
         command.env("FAASM_DATA_DIR", self.cluster.dir());
-        // Go's cache is otherwise in the temporary home, and each test would compile its library.
-        command.env("GOCACHE", cache_directory().join("go-build"));
-        // Without the temporary path, a module is reproducible, and so its native code is cached.
-        command.env("GOFLAGS", "-trimpath -buildvcs=false");
+        go::configure(&mut command);
         command
     }
 
@@ -54,12 +53,8 @@ impl Site {
 
     fn go_project(&self, name: &str) {
         // The package comes from the binary, as its README describes.
-        let sdk = self.home.ok("sdk");
-        let module = format!(
-            "module {name}\ngo 1.21\nrequire faasm v0.0.0\nreplace faasm => \"{}/../go\"\n",
-            sdk.trim_end()
-        );
-        self.home.write(&format!("{name}/go.mod"), module);
+        let sdk = Path::new(self.home.ok("sdk").trim_end()).join("../go");
+        go::write_module(&self.home.path(name), name, "1.21", &sdk);
         let program = source(&format!("tests/guests/web_sdk/{name}.go"));
         self.home.write(&format!("{name}/main.go"), program);
         let build = format!("[build]\ncommand = 'GOOS=wasip1 GOARCH=wasm go build -o {name}.wasm'");

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use faasm_harness::cache_directory;
 use faasm_testkit::abi::has_lp64;
 use faasm_testkit::client::agent;
 use serde_json::{Value, json};
@@ -38,6 +39,8 @@ fn check_webhook(language: &str) {
             rule_for(&service)
         ));
         upload.env("CARGO_TARGET_DIR", concat!(env!("CARGO_TARGET_TMPDIR"), "/webhook"));
+        // A clean checkout reuses the compiled third-party crates.
+        upload.env("CARGO_BUILD_BUILD_DIR", cache_directory().join("webhook-build"));
         Site::deploy(upload.arg(Path::new(ROOT).join("examples/webhook").join(language)))
     };
 

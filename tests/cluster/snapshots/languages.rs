@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use faasm_harness::skip;
+use faasm_testkit::go;
 use faasm_testkit::guests::guest;
 use faasm_testkit::processes::Processes;
 
@@ -108,15 +109,15 @@ fn a_go_reactor_is_initialized_once() {
     }
     let (root, project) = (env!("CARGO_MANIFEST_DIR"), tempfile::tempdir().unwrap());
     let file = |name| project.path().join(name);
-    let module = "module probe\ngo 1.24\nrequire faasm v0.0.0\nreplace faasm =>";
-    std::fs::write(file("go.mod"), format!("{module} \"{root}/sdk/go\"\n")).unwrap();
+    go::write_module(project.path(), "probe", "1.24", &Path::new(root).join("sdk/go"));
     std::fs::copy(format!("{root}/tests/guests/snapshots/probe.go"), file("main.go")).unwrap();
     let command = "GOOS=wasip1 GOARCH=wasm go build -buildmode=c-shared -o probe.wasm";
     let manifest = format!("name = 'probe'\n[build]\ncommand = '{command}'\nmodule = 'probe.wasm'");
     std::fs::write(file("faasm.toml"), manifest).unwrap();
 
     let cluster = Processes::up(1);
-    let output = cluster.command(&["build", project.path().to_str().unwrap()]).output().unwrap();
+    let mut build = cluster.command(&["build", project.path().to_str().unwrap()]);
+    let output = go::configure(&mut build).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let alice = cluster.add_user("alice", &[]);
     let guest = compiled(&cluster, &file("probe.wasm")).option("output=stdout");
