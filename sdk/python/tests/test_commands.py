@@ -96,7 +96,8 @@ class Commands(ProjectTest):
         log = self.start("dev", "main.py")
         eventually(lambda: "pkg/a.py:1" in log.read_text(), "the syntax error is shown")
         self.write({"pkg/a.py": "print(open('word.txt').read())"})
-        eventually(lambda: "first" in log.read_text(), "the fixed module runs")
+        # With empty caches, the node first compiles the interpreter.
+        eventually(lambda: "first" in log.read_text(), "the fixed module runs", COMMAND_TIMEOUT)
         self.write({"word.txt": "second"})
         eventually(lambda: "second" in log.read_text(), "the new data is read")
 

@@ -6,6 +6,7 @@ import shutil
 import unittest
 import zipfile
 
+import warm_pip
 from packages import Package, ProjectTest
 from support import CACHE, SDK, needs_numpy, needs_runtime
 
@@ -30,11 +31,15 @@ def tested_version(name: str) -> str:
 
 @needs_runtime
 class Dependencies(ProjectTest):
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.warm_environment = warm_pip.start_for_class(cls)
+
     def setUp(self) -> None:
         super().setUp()
         self.index = self.parent / "index"
         self.index.mkdir()
-        self.environment = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(self.index)}
+        self.environment = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(self.index), **self.warm_environment}
         self.write({"main.py": ""})
 
     def publish(self, name: str, files: dict[str, str] | None = None, requires: str = "", version: str = "1") -> None:

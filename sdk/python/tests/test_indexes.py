@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import hashlib
 import io
 import json
@@ -20,10 +19,9 @@ from index_server import BACKEND, BUILD_SYSTEM, Index, source_distribution, whee
 from packages import Package, ProjectTest
 from support import CACHE, COMMAND_TIMEOUT, RUNTIME, needs_runtime
 from test_dependencies import tested_version
+from warm_pip import PLAIN_PATH
 
 UV = CACHE / "uv/bin/uv"
-# With this, pip starts in a new process. It omits the shims of a version manager, which are slow.
-PLAIN_PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.defpath}"
 PASSWORD = "s3cret/p@ss"
 STORED_CREDENTIALS = "../data/uv/credentials/credentials.toml"
 USER_SETTINGS = "../user/uv/uv.toml"
@@ -52,9 +50,7 @@ class IndexTest(ProjectTest):
 
     @classmethod
     def setUpClass(cls) -> None:
-        stack = contextlib.ExitStack()
-        cls.addClassCleanup(stack.close)
-        cls.warm_commands = stack.enter_context(warm_pip.start())
+        cls.warm_environment = warm_pip.start_for_class(cls)
 
     def setUp(self) -> None:
         super().setUp()
@@ -72,9 +68,7 @@ class IndexTest(ProjectTest):
             "PIP_CONFIG_FILE": os.devnull,
             "PIP_INDEX_URL": self.public.url,
             "PIP_RETRIES": "0",
-            # This spares pip loading the system's certificates, which no index here needs.
-            "PIP_USE_DEPRECATED": "legacy-certs",
-            "PATH": f"{self.warm_commands}{os.pathsep}{PLAIN_PATH}",
+            **self.warm_environment,
             # A request for the real PyPI ends here.
             **dict.fromkeys(["HTTPS_PROXY", "https_proxy"], self.public.address),
             **dict.fromkeys(["NO_PROXY", "no_proxy"], "127.0.0.1"),

@@ -18,10 +18,13 @@ import subprocess
 import sys
 import tempfile
 import traceback
+import unittest
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, NoReturn
 
+# With this, pip starts in a new process. It omits the shims of a version manager, which are slow.
+PLAIN_PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.defpath}"
 # `-c` is the builder's check of an interpreter. Only `install` is for the platform that the server has prepared.
 COMMAND = """#!/bin/sh
 if [ "$1" = -c ]; then echo "$0"; exit; fi
@@ -52,8 +55,8 @@ PRELOADED = (
 
 
 @contextlib.contextmanager
-def start() -> Iterator[str]:
-    """Runs a server, and yields the directory of its command."""
+def start() -> Iterator[dict[str, str]]:
+    """Runs a server, and yields the environment variables with which a build uses it."""
     with tempfile.TemporaryDirectory() as directory:
         command = Path(directory, "python3.13")
         command.write_text(COMMAND.format(python=shlex.quote(sys.executable), client=shlex.quote(CLIENT)))
@@ -62,9 +65,17 @@ def start() -> Iterator[str]:
         with subprocess.Popen(arguments, cwd=directory, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE) as server:
             try:
                 assert server.stdout and server.stdout.readline(), "the server should start"
-                yield directory
+                # With `legacy-certs`, pip does not load the system's certificates, which the tests do not need.
+                yield {"PATH": f"{directory}{os.pathsep}{PLAIN_PATH}", "PIP_USE_DEPRECATED": "legacy-certs"}
             finally:
                 server.kill()
+
+
+def start_for_class(test_class: type[unittest.TestCase]) -> dict[str, str]:
+    """Like `start`, but the server runs until the last test of the class has ended."""
+    stack = contextlib.ExitStack()
+    test_class.addClassCleanup(stack.close)
+    return stack.enter_context(start())
 
 
 def _load(script: str, pip: str, plan_file: str) -> Callable[[], int]:

@@ -18,7 +18,8 @@ from faasm._tasks.errors import SerializationError
 from faasm._tasks.serialization.encoder import Definitions, Encoder
 
 os.environ["PYTHONPATH"] = sys.argv.pop(1)
-native_worker.Backend().connect(sys.executable)
+# Dask has many tasks. In the other cases, each task imports pandas itself, as it does without a snapshot.
+native_worker.Backend().connect(sys.executable, ["dask.dataframe"] if "DaskWithParquet" in sys.argv else [])
 
 
 def remotely(function, *args):

@@ -3,6 +3,8 @@
 As a script, this is the worker: it forks for each request, as a cluster starts a fresh instance.
 """
 
+import gc
+import importlib
 import os
 import pickle
 import subprocess
@@ -12,12 +14,15 @@ import types
 from faasm import _session
 
 
-def serve():
+def serve(preloaded):
     _session.INSIDE = True
     # The built-in module of the runtime, without any host calls.
     sys.modules["_faasm"] = types.ModuleType("_faasm")
     from faasm._tasks import worker
 
+    for module in preloaded:
+        importlib.import_module(module)
+    gc.freeze()
     replies = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)
     while sys.stdin.buffer.peek(1):
@@ -34,11 +39,12 @@ def serve():
 class Backend:
     """Serves as both the backend and the target of a runner."""
 
-    def connect(self, python):
+    def connect(self, python, preloaded=()):
+        """Starts the worker. Like a snapshot, it imports the modules in `preloaded` only once."""
         from faasm._tasks import current
         from faasm._tasks.submission import runner
 
-        self.worker = subprocess.Popen([python, __file__], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        self.worker = subprocess.Popen([python, __file__, *preloaded], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         _session.current = self
         current.existing = runner.Runner(self, self)
 
@@ -80,4 +86,4 @@ class Backend:
 
 
 if __name__ == "__main__":
-    serve()
+    serve(sys.argv[1:])
