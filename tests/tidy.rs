@@ -60,6 +60,7 @@ const UNSAFE: &[&str] = &[
     "src/instance/threads/futex.rs",
     "src/telemetry/allocator.rs",
     "src/util/boot_clock.rs",
+    "src/util/thread_safe.rs",
 ];
 
 /// The files that may sleep, because they run on a dedicated thread or before the node starts.
@@ -278,7 +279,7 @@ fn is_program(path: &Path) -> bool {
 #[test]
 fn scripts_stop_at_the_first_error() {
     let mut scripts: Vec<_> = files("scripts", &["", "sh"]);
-    let single = [".ci/run", "sdk/c/faasm-cc"];
+    let single = [".ci/enter", ".ci/run", "sdk/c/faasm-cc"];
     scripts.extend(single.map(|name| Source {
         name: name.to_owned(),
         text: fs::read_to_string(Path::new(ROOT).join(name)).unwrap_or_default(),

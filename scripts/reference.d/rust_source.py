@@ -1,7 +1,7 @@
 """Reads Rust files as far as needed to find registrations: comments, brackets and string constants."""
 
+import functools
 import re
-from collections.abc import Iterator
 from pathlib import Path
 
 from source import Source
@@ -12,18 +12,21 @@ PUNCTUATION_OR_LITERAL = re.compile(rf"{LITERAL}|[()\[\]{{}};]", re.DOTALL)
 TEST_MODULE = re.compile(r"^#\[cfg\(test\)\]\nmod \w+ \{$.*?^\}$", re.DOTALL | re.MULTILINE)
 
 
-def read_all(root: Path, directory: str) -> Iterator[Source]:
-    """Yields the files of a directory without their comments and tests. Offsets and line numbers are preserved."""
+@functools.cache
+def read_all(root: Path, directory: str) -> tuple[Source, ...]:
+    """Returns the files of a directory without their comments and tests. Offsets and line numbers are preserved."""
     def blank(found: re.Match[str]) -> str:
         return re.sub(r"[^\n]", " ", found[0])
 
+    sources = []
     for path in sorted((root / directory).rglob("*.rs")):
         relative = path.relative_to(root)
         if "tests" in relative.parts or relative.stem.endswith("tests"):
             continue
         text = path.read_text(encoding="utf-8")
         text = COMMENT_OR_LITERAL.sub(lambda found: blank(found) if found["comment"] else found[0], text)
-        yield Source(relative.as_posix(), TEST_MODULE.sub(blank, text))
+        sources.append(Source(relative.as_posix(), TEST_MODULE.sub(blank, text)))
+    return tuple(sources)
 
 
 def find_terminator(source: Source, offset: int, terminator: str) -> int:

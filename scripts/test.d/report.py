@@ -10,7 +10,7 @@ from collections import deque
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from catalog import Test
+from catalog import ROOT, Test
 from execution import SEED, Outcome
 
 # A log file cannot redraw a line, so it gets a new one at this interval.
@@ -100,7 +100,9 @@ class Report:
         with outcome.log.open(encoding="utf-8", errors="replace") as log:
             for line in deque((line for line in log if line.strip() and not SEED.match(line)), MAX_LINES):
                 self.console.print(f"  | {line.rstrip()[:MAX_COLUMNS]}")
-        self.console.print(f"  The full output is in {outcome.log}\n")
+        # Under .ci/enter, the absolute path exists only in a mount namespace.
+        path = outcome.log.relative_to(ROOT) if outcome.log.is_relative_to(ROOT) else outcome.log
+        self.console.print(f"  The full output is in {path}\n")
 
     def _duration_lines(self) -> list[str]:
         return [f"{seconds:9.3f} {test}" for seconds, test in sorted(self.durations, reverse=True)]

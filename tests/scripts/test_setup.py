@@ -1,6 +1,8 @@
 """Runs scripts/demo and the parts of scripts/setup and .ci/run on systems that lack something."""
 
 import os
+import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -46,6 +48,12 @@ class ScriptTest(unittest.TestCase):
 
 
 class SetupTest(ScriptTest):
+    def test_the_systems_python_does_not_replace_one_of_another_version(self):
+        self.add_program("python3", "echo '(3, 99)'")
+        self.environment["PATH"] = f"{self.bin}:{self.environment['PATH']}"
+        done = self.run_functions('source "$0/scripts/test.d/install.sh"; fastest_python')
+        self.assertEqual(done.stdout, "python3\n")
+
     def test_one_error_lists_everything_that_is_missing(self):
         self.use_system_without("cc", "make", "curl", "cargo")
         self.add_program("cargo", "echo cargo 1.63.0")
@@ -130,3 +138,120 @@ class CacheTest(ScriptTest):
         shutil.rmtree(debug)
         self.run_functions("restore_crates")
         self.assertEqual(os.listdir(debug / "deps"), ["libquinn.rlib"])
+
+
+PRELUDE = 'cd "$0"; source scripts/lib.sh; source scripts/setup.d/ci.sh; '
+WORKSPACE = {
+    "Cargo.toml": '[package]\nname = "faasm"\nedition = "2024"\n[dependencies]\nfaasm-names.path = "src/names"',
+    "Cargo.lock": 'version = 4\n[[package]]\nname = "faasm"\nversion = "0.0.0"\ndependencies = ["faasm-names"]\n'
+    '[[package]]\nname = "faasm-names"\nversion = "0.0.0"',
+    ".cargo/config.toml": "",
+    "tests/kit/Cargo.toml": "",
+    "src/main.rs": 'fn main() { println!("{} names", faasm_names::COUNT) }',
+    "src/names/Cargo.toml": '[package]\nname = "faasm-names"\nedition = "2024"\n[lib]\npath = "lib.rs"',
+    "src/names/lib.rs": 'pub const COUNT: &str = env!("COUNT");',
+    "src/names/build.rs": """fn main() {
+        println!("cargo::rerun-if-changed=all");
+        println!("cargo::rustc-env=COUNT={}", std::fs::read_dir("all").unwrap().count());
+    }""",
+    "src/names/all/a": "",
+    "src/names/all/b": "",
+}
+
+
+class WorkspaceCacheTest(ScriptTest):
+    """Builds a small workspace in one clean checkout after another."""
+
+    def build(self, files, command="run", code=0, restart_from=None):
+        """Returns the program's output, and the crates that cargo has compiled or documented."""
+        checkout = self.root / (restart_from or "checkout")
+        shutil.rmtree(checkout, ignore_errors=True)
+        for directory in ("scripts", ".ci"):
+            shutil.copytree(REPO / directory, checkout / directory)
+        for name, text in files.items():
+            (checkout / name).parent.mkdir(parents=True, exist_ok=True)
+            (checkout / name).write_text(text)
+        # The checkout is older than the results of the last run.
+        for path in checkout.rglob("*"):
+            os.utime(path, (1e9, 1e9))
+        self.environment.update(FAASM_CACHE=str(self.root / "cache"), CARGO_TARGET_DIR="target")
+        steps = "restore_workspace >&2; "
+        steps += f"RUSTDOC=$repo/scripts/check.d/rustdoc cargo {command} --offline --locked; save_workspace"
+        restart = f"restart_at_fixed_path bash -c {shlex.quote(PRELUDE + steps)} .; " if restart_from else ""
+        done = self.run_script("bash", "-c", PRELUDE + restart + steps, checkout, code=code)
+        return done.stdout, re.findall(r"(?:Compiling|Documenting) (\S+)", done.stderr)
+
+    def test_exactly_the_changed_crates_are_rebuilt(self):
+        files = dict(WORKSPACE)
+        self.assertEqual(self.build(files), ("2 names\n", ["faasm-names", "faasm"]))
+        self.assertEqual(self.build(files), ("2 names\n", []))
+        files["src/main.rs"] = files["src/main.rs"].replace(" names", " files")
+        self.assertEqual(self.build(files), ("2 files\n", ["faasm"]))
+        del files["src/names/all/b"]
+        self.assertEqual(self.build(files), ("1 files\n", ["faasm-names", "faasm"]))
+        self.assertEqual(self.build(files), ("1 files\n", []))
+
+    def require_mounts(self):
+        if self.run_functions("can_mount || echo no").stdout:
+            self.skipTest("mounts are not permitted")
+
+    def test_a_checkout_at_another_path_reuses_the_crates_but_reads_its_own_files(self):
+        self.require_mounts()
+        main = """fn main() {
+            let text = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/text")).unwrap();
+            print!("{} {text}", faasm_names::COUNT)
+        }"""
+        files = WORKSPACE | {"src/main.rs": main, "docs/text": "first"}
+        self.assertEqual(self.build(files, restart_from="first"), ("2 first", ["faasm-names", "faasm"]))
+        files["docs/text"] = "second"
+        self.assertEqual(self.build(files, restart_from="the second"), ("2 second", []))
+        files["src/names/all/c"] = ""
+        self.assertEqual(self.build(files, restart_from="third"), ("3 second", ["faasm-names", "faasm"]))
+
+    def test_ci_returns_to_the_path_at_which_a_checkout_was_built(self):
+        self.require_mounts()
+        self.build(WORKSPACE)
+        checkout = self.root / "checkout"
+
+        def path_of_run(target="target"):
+            self.environment["CARGO_TARGET_DIR"] = target
+            script = PRELUDE + "restart_at_fixed_path pwd; pwd"
+            return self.run_script("bash", "-c", script, checkout, code=0).stdout.strip()
+
+        self.assertEqual(path_of_run(), str(checkout))
+        shutil.rmtree(checkout / "target")
+        self.assertEqual(path_of_run(), "/opt/faasm-ci")
+        # At the fixed path, this directory would be shared by all checkouts.
+        self.assertEqual(path_of_run("../target"), str(checkout))
+        del self.environment["CARGO_TARGET_DIR"]
+        self.run_script(checkout / ".ci/enter", "bash", "-c", PRELUDE + "mark_target_directory", ".", code=0)
+        self.assertTrue((checkout / "target").exists())
+        self.assertEqual(path_of_run(), "/opt/faasm-ci")
+
+    def test_a_checkout_that_cannot_be_mounted_is_built_in_place(self):
+        self.add_program("unshare", "echo 'unshare: Operation not permitted' >&2; exit 1")
+        self.environment["PATH"] = f"{self.bin}:{self.environment['PATH']}"
+        for checkout in ("first", "second"):
+            self.assertEqual(self.build(WORKSPACE, restart_from=checkout), ("2 names\n", ["faasm-names", "faasm"]))
+        self.assertIn("run this as root", self.run_script(REPO / ".ci/enter", "true", code=1).stderr)
+
+    def test_documentation_is_checked_again_only_after_a_change_or_a_failure(self):
+        self.environment["RUSTDOCFLAGS"] = "-D warnings"
+        self.assertIn("faasm", self.build(WORKSPACE, "doc")[1])
+        self.assertEqual(self.build(WORKSPACE, "doc")[1], [])
+        broken = WORKSPACE | {"src/main.rs": "//! See [`Nothing`].\nfn main() {}"}
+        for _ in range(2):
+            self.assertEqual(self.build(broken, "doc", code=101)[1], ["faasm"])
+
+    def test_an_archive_from_the_future_or_with_damage_is_not_used(self):
+        self.build(WORKSPACE)
+        (archive,) = (self.root / "cache/ci-workspace").iterdir()
+        os.utime(archive, (4e9, 4e9))
+        self.assertEqual(self.build(WORKSPACE), ("2 names\n", ["faasm-names", "faasm"]))
+        os.truncate(archive, archive.stat().st_size // 2 + 1)
+        self.assertEqual(self.build(WORKSPACE), ("2 names\n", ["faasm-names", "faasm"]))
+
+    def test_a_new_file_counts_as_an_edit_of_those_beside_it(self):
+        files = WORKSPACE | {"src/names/build.rs": WORKSPACE["src/names/build.rs"].replace("=all", "=all/a")}
+        self.build(files)
+        self.assertEqual(self.build(files | {"src/names/all/c": ""})[0], "3 names\n")
