@@ -1,7 +1,7 @@
 //! A cluster in the test process. Its nodes communicate over loopback and have separate
 //! directories.
 
-use std::net::{SocketAddr, UdpSocket};
+use std::net::UdpSocket;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -162,9 +162,13 @@ impl Builder {
     pub async fn start(self) -> Cluster {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let id = ClusterId::random();
-        let nodes = (1..=self.nodes as u64).map(|id| NodeAddress {
+        // The kernel can pick a port again as soon as it is free, so each is held until its node
+        // starts.
+        let reservations: Vec<_> =
+            (0..self.nodes).map(|_| UdpSocket::bind("127.0.0.1:0").expect("a port")).collect();
+        let nodes = (1..).zip(&reservations).map(|(id, reservation)| NodeAddress {
             id,
-            quic: free_udp().into(),
+            quic: reservation.local_addr().expect("the local address").into(),
             http: "127.0.0.1:0".parse().expect("an address"),
             zone: None,
         });
@@ -177,10 +181,11 @@ impl Builder {
         };
         let ca = CertificateAuthority::create(id).expect("a CA");
         let mut started = Vec::new();
-        for index in 0..self.nodes {
+        for (index, reservation) in reservations.into_iter().enumerate() {
             let node = node_config(&config, &self.options, dir.path(), index);
             let identity = ca.issue(node.node, &["127.0.0.1".parse().expect("an address")]);
             identity.expect("a certificate").save(&node.data_dir.join(TLS_DIR)).expect("saved");
+            drop(reservation);
             started.push(Some(Node::start(node).await.expect("the node should start")));
         }
         let cluster = Cluster { nodes: started, config, options: self.options, dir };
@@ -210,11 +215,6 @@ fn node_config(
         data_dir: dir.join(node.to_string()),
         options: options.clone(),
     }
-}
-
-fn free_udp() -> SocketAddr {
-    let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
-    socket.local_addr().expect("the local address")
 }
 
 /// Polls a condition without blocking the runtime. Panics with `what` after [`CALL_TIMEOUT`].
