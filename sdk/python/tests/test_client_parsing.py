@@ -10,6 +10,7 @@ import support
 from faasm import errors
 from faasm._http.call import FRAMES_TYPE
 from faasm._http.connection import ResponseParser
+from faasm._http.dispatcher import _outcome
 from faasm._http.response import Response
 from faasm._terminal import printable
 
@@ -76,6 +77,12 @@ class Responses(unittest.TestCase):
         ]:
             response, parser = parse(b"HTTP/1.1 200 OK\r\n%b\r\n\r\nx" % fields, 4096)
             self.assertEqual((response.body, parser.call_id), (b"x", call_id))
+
+    def test_a_result_without_a_call_id_is_rejected(self) -> None:
+        head = b"HTTP/1.1 200 OK\r\nfaasm-result: 0\r\nfaasm-node: n1\r\ncontent-length: 0\r\n"
+        self.assertEqual(_outcome(*parse(head + b"faasm-call-id: 1a\r\n\r\n", 4096)).call_id, "1a")
+        with self.assertRaisesRegex(ValueError, "no call id"):
+            _outcome(*parse(head + b"\r\n", 4096))
 
     def test_malformed_responses_are_rejected(self) -> None:
         for rest in (
