@@ -5,6 +5,7 @@ use std::process::Command;
 
 use faasm_harness::{NO_FORTRAN, require};
 use faasm_testkit::commands::succeeds;
+use faasm_testkit::processes::Processes;
 use rustix::process::Signal;
 
 use super::{DebugSession, assert_contains, marked};
@@ -123,6 +124,14 @@ fn an_uncaught_exception_names_its_throw_on_request() {
     assert_contains(&hint, "set FAASM_THROW_STACKS=1");
     let stderr = session.run("run subtle.cpp -e FAASM_THROW_STACKS=1 -- throw").stderr;
     assert_contains(&stderr, &format!(" main {}\n", marked("subtle.cpp", "throw")));
+}
+
+#[test]
+fn the_stack_of_a_throw_requires_a_finalized_upgrade() {
+    let environment = vec![("FAASM_TEST_PROTOCOL", "13-13".into())];
+    let session = DebugSession::on(Processes::with_environment(1, "", environment));
+    let stderr = session.run("run subtle.cpp -e FAASM_THROW_STACKS=1 -- throw").stderr;
+    assert_contains(&stderr, "the stack of a throw requires `faasm upgrade finalize`");
 }
 
 #[test]
