@@ -6,6 +6,7 @@
 //! | [`workers`] | the worker nodes |
 //! | [`node_process`] | the nodes' command line and logs |
 //! | [`web`] | the addresses of the web listeners |
+//! | [`ports`] | picking free ports |
 //! | [`port_conflict`] | finding the process that occupies a node's address |
 //! | [`open_mode`] | the warning that the cluster needs no token |
 //! | [`inherited_limits`] | the warning that the nodes inherit a `ulimit` |
@@ -20,6 +21,7 @@ mod next_steps;
 mod node_process;
 mod open_mode;
 mod port_conflict;
+mod ports;
 mod status;
 mod survival;
 mod up;

@@ -8,7 +8,7 @@ use faasm_config::{ClusterConfig, read_toml};
 use faasm_node::setup::{socket_address, write_atomically};
 use faasm_types::id::NodeId;
 
-use super::create::bind_free_port;
+use super::ports::bind_free_port;
 use crate::exit::{CliError, CliResult};
 use crate::local::layout::ClusterDirectory;
 
@@ -50,7 +50,7 @@ pub fn enable(
                 })?
             }
             None => loop {
-                let port = bind_free_port(TcpListener::bind)?.0.port();
+                let port = bind_free_port(TcpListener::bind, &[])?.0.port();
                 if !is_taken(port) {
                     break port;
                 }

@@ -14,6 +14,7 @@ use faasm_terminal::progress::Progress;
 use faasm_types::id::NodeId;
 
 use super::node_process::{node_command, tail};
+use super::ports::{LocalAddresses, free_addresses};
 use crate::exit::{CliError, CliResult, file_error};
 use crate::local::interrupt::InterruptSignal;
 use crate::local::layout::ClusterDirectory;
@@ -57,10 +58,19 @@ impl LocalWorker {
         cluster.node(id).cloned()
     }
 
+    /// Its addresses, unless it will join as a new node.
+    fn kept_addresses(&self) -> Option<LocalAddresses> {
+        if WorkerDirectory::find(&self.dir)?.was_removed() {
+            return None;
+        }
+        self.address().map(|NodeAddress { http, quic, .. }| LocalAddresses { http, quic })
+    }
+
     fn start(
         &self,
         layout: &ClusterDirectory,
         config: &ClusterConfig,
+        addresses: &LocalAddresses,
         format: LogFormat,
     ) -> CliResult<Child> {
         std::fs::create_dir_all(&self.dir).map_err(file_error(&self.dir))?;
@@ -75,7 +85,8 @@ impl LocalWorker {
             .arg(members.join(","))
             .arg("--token")
             .arg(layout.admin_token());
-        command.args(["--http", "127.0.0.1:0", "--quic", "127.0.0.1:0"]);
+        command.arg("--http").arg(addresses.http.to_string());
+        command.arg("--quic").arg(addresses.quic.to_string());
         // A storage node has taken the port in the settings.
         if NodeOptions::load(&layout.options()).is_ok_and(|options| options.web.address.is_some()) {
             command.arg("--web=127.0.0.1:0");
@@ -131,6 +142,17 @@ pub fn save_count(layout: &ClusterDirectory, count: u8) -> CliResult<()> {
     Ok(write_atomically(&layout.worker_count(), format!("{count}\n").as_bytes())?)
 }
 
+/// Returns the addresses of each worker node. A node binds its ports only after it has joined, so
+/// two that picked their own at the same time could get the same one.
+fn assign_addresses(workers: &[LocalWorker]) -> CliResult<Vec<LocalAddresses>> {
+    let kept: Vec<_> = workers.iter().map(LocalWorker::kept_addresses).collect();
+    let reserved: Vec<_> =
+        kept.iter().flatten().flat_map(|node| [node.http.port(), node.quic.port()]).collect();
+    let missing = kept.iter().filter(|addresses| addresses.is_none()).count();
+    let mut free = free_addresses(missing, &reserved)?;
+    Ok(kept.into_iter().filter_map(|addresses| addresses.or_else(|| free.pop())).collect())
+}
+
 /// Starts the worker nodes that are not running, and waits until all are ready.
 pub fn start_missing(
     layout: &ClusterDirectory,
@@ -140,9 +162,11 @@ pub fn start_missing(
     interrupt: &InterruptSignal,
 ) -> CliResult<()> {
     let mut pending = Vec::new();
-    for worker in list(layout)? {
-        let child =
-            worker.running().is_none().then(|| worker.start(layout, config, log)).transpose()?;
+    let workers = list(layout)?;
+    let addresses = assign_addresses(&workers)?;
+    for (worker, addresses) in workers.into_iter().zip(&addresses) {
+        let start = || worker.start(layout, config, addresses, log);
+        let child = worker.running().is_none().then(start).transpose()?;
         pending.push((worker, child));
     }
     let _progress = Progress::step("starting the worker nodes");
