@@ -111,7 +111,9 @@ fn a_follower_without_the_admin_token_rebuilds_the_cluster() {
     // This authenticates with the admin token that the recovery created.
     let users = offline(&cluster, "n2", &["user", "ls"]);
     assert!(users.status.success(), "{}", String::from_utf8_lossy(&users.stderr));
-    assert_eq!(cluster.join("n4", "n2", &token, &[]), "n4");
+    // On the same address, it could take a port that n1 or n3 needs below.
+    let elsewhere = ["--http", "127.0.0.2:0", "--quic", "127.0.0.2:0"];
+    assert_eq!(cluster.join("n4", "n2", &token, &elsewhere), "n4");
     assert_serves(&cluster, "n4", &call);
 
     cluster.kill("n2");

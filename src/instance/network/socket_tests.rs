@@ -47,8 +47,8 @@ async fn receive_waits_for_data_and_reports_eof() {
 
 #[tokio::test]
 async fn a_socket_can_reconnect_after_a_failed_connect() {
-    let closed = TcpListener::bind(LOCALHOST).unwrap().local_addr().unwrap();
     let listener = TcpListener::bind(LOCALHOST).unwrap();
+    let closed = TcpListener::bind(LOCALHOST).unwrap().local_addr().unwrap();
     let socket = socket(NetworkProtocol::Tcp, 0);
     assert_eq!(connect(&socket, closed).await, Err(Errno::CONNREFUSED));
     assert_eq!(connect(&socket, listener.local_addr().unwrap()).await, Ok(()));
