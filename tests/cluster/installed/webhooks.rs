@@ -1,10 +1,12 @@
 //! The templates for web endpoints, and the example webhook in each language.
 
 use std::path::Path;
+use std::process::Command;
 
 use faasm_harness::cache_directory;
 use faasm_testkit::abi::has_lp64;
 use faasm_testkit::client::agent;
+use faasm_testkit::commands::succeeds;
 use serde_json::{Value, json};
 
 use super::ROOT;
@@ -29,6 +31,12 @@ fn deliver(url: &str, signature: &str, body: &str) -> (u16, Value) {
     (response.status().as_u16(), response.body_mut().read_json().unwrap())
 }
 
+/// Makes the cargo that `command` runs keep its crates in the cache, for other checkouts.
+fn use_cached_crates(command: &mut Command) -> &mut Command {
+    command.env("CARGO_TARGET_DIR", concat!(env!("CARGO_TARGET_TMPDIR"), "/webhook"));
+    command.env("CARGO_BUILD_BUILD_DIR", cache_directory().join("webhook-build"))
+}
+
 fn check_webhook(language: &str) {
     let site = Site::new();
     let service = site.c_endpoint();
@@ -38,9 +46,7 @@ fn check_webhook(language: &str) {
              alice/webhook",
             rule_for(&service)
         ));
-        upload.env("CARGO_TARGET_DIR", concat!(env!("CARGO_TARGET_TMPDIR"), "/webhook"));
-        // A clean checkout reuses the compiled third-party crates.
-        upload.env("CARGO_BUILD_BUILD_DIR", cache_directory().join("webhook-build"));
+        use_cached_crates(&mut upload);
         Site::deploy(upload.arg(Path::new(ROOT).join("examples/webhook").join(language)))
     };
 
@@ -85,6 +91,11 @@ fn c_webhook_verifies_forwards_and_counts() {
 
 #[test]
 fn rust_webhook_verifies_forwards_and_counts() {
+    // Cargo compares modification times, so it could mistake another checkout's crates for ours.
+    let mut clean = Command::new(Path::new(ROOT).join("sdk/faasm-cargo"));
+    clean.current_dir(Path::new(ROOT).join("examples/webhook/rust"));
+    clean.args(["clean", "--release", "-p", "webhook", "-p", "faasm-sdk"]);
+    succeeds(use_cached_crates(&mut clean));
     check_webhook("rust");
 }
 
