@@ -6,7 +6,7 @@ set -euo pipefail
 readonly crate_archives=$faasm_cache/ci-crates workspace_archives=$faasm_cache/ci-workspace
 # Where .ci/enter mounts the checkout. Some tests hide or overlay /mnt, /run and /var.
 readonly fixed_path=/opt/faasm-ci fixed_path_marker=$target_directory/built-at-fixed-path
-# A run that fills a cache may take as long as one with empty caches.
+# A run that fills a cache may use the whole budget of one with empty caches.
 readonly run_budget_minutes=75
 
 can_mount() {
