@@ -158,6 +158,17 @@ fn a_worker_that_was_removed_while_absent_joins_again_under_a_new_id() {
 }
 
 #[test]
+fn a_worker_has_no_ephemeral_port_and_a_web_listener_cannot_take_it() {
+    let cluster = &up(1, 1, "");
+    let address = members(cluster).pop().unwrap().http;
+    let port = address.rsplit(':').next().unwrap();
+    assert!(port.parse::<u16>().unwrap() < 32_768, "{address}");
+    let output = cluster.command(&["cluster", "up", "--web", port]).output().unwrap();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(error.contains("that the cluster does not use already"), "{error}");
+}
+
+#[test]
 fn a_token_for_workers_admits_a_worker_in_place_of_a_dead_one_at_its_address() {
     let cluster = &Processes::up(1);
     let token = cluster.run_ok(&["nodes", "token", "--worker", "--uses", "2"]);

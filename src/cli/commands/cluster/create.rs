@@ -9,7 +9,7 @@ use faasm_types::id::{ClusterId, NodeId};
 use faasm_wire::consensus::members::TokenHash;
 use faasm_wire::users::token;
 
-use super::ports::{LocalAddresses, free_addresses};
+use super::ports::{LocalNodeAddresses, PortPicker};
 use crate::commands::cert;
 use crate::exit::{CliError, CliResult, file_error};
 use crate::local::layout::ClusterDirectory;
@@ -206,17 +206,14 @@ pub fn check_zones(
 fn config_with_free_ports(spec: &NewClusterSpec<'_>) -> CliResult<ClusterConfig> {
     let NewClusterSpec { name, nodes, zones, .. } = *spec;
     let mut zones = zones.iter().cloned().cycle();
-    let addresses = (1..).zip(free_addresses(nodes, &[])?);
-    let nodes = addresses
-        .map(|(id, LocalAddresses { http, quic })| NodeAddress {
-            id,
-            quic,
-            http,
-            zone: zones.next(),
-        })
-        .collect();
+    let mut picker = PortPicker::avoiding([]);
+    let mut addresses = Vec::with_capacity(nodes);
+    for id in 1..=nodes as u64 {
+        let LocalNodeAddresses { http, quic } = picker.pick_for_node()?;
+        addresses.push(NodeAddress { id, quic, http, zone: zones.next() });
+    }
     let (name, founders) = (name.to_owned(), Vec::new());
-    Ok(ClusterConfig { name, id: None, admin_token_hash: None, founders, nodes })
+    Ok(ClusterConfig { name, id: None, admin_token_hash: None, founders, nodes: addresses })
 }
 
 #[cfg(test)]

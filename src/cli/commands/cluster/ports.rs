@@ -1,5 +1,7 @@
 //! Picks the ports of a local cluster's nodes.
 
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::ops::Range;
 
@@ -14,57 +16,61 @@ pub(super) const PORT_RANGE: Range<u16> = 15_000..32_000;
 const MAX_PORT_ATTEMPTS: usize = 1000;
 
 /// The two addresses of a node.
-pub(super) struct LocalAddresses {
+pub(super) struct LocalNodeAddresses {
     pub http: HostPort,
     pub quic: HostPort,
 }
 
-/// Picks distinct loopback addresses for `count` nodes. The `reserved` ports may be free now, but
-/// belong to stopped nodes.
-pub(super) fn free_addresses(count: usize, reserved: &[u16]) -> CliResult<Vec<LocalAddresses>> {
-    // The sockets stay bound until the end, so that no port is picked twice.
-    let mut held = Vec::with_capacity(count);
-    let mut addresses = Vec::with_capacity(count);
-    for _ in 0..count {
-        let (quic, udp) = bind_free_port(UdpSocket::bind, reserved)?;
-        let (http, tcp) = bind_free_port(TcpListener::bind, reserved)?;
-        held.push((udp, tcp));
-        addresses.push(LocalAddresses { http: http.into(), quic: quic.into() });
-    }
-    Ok(addresses)
+/// Picks free loopback ports, and none of them twice.
+pub(super) struct PortPicker {
+    taken: BTreeSet<u16>,
 }
 
-pub(super) fn bind_free_port<T>(
-    bind: fn(SocketAddr) -> std::io::Result<T>,
-    reserved: &[u16],
-) -> CliResult<(SocketAddr, T)> {
-    for _ in 0..MAX_PORT_ATTEMPTS {
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, rand::random_range(PORT_RANGE)));
-        if reserved.contains(&address.port()) {
-            continue;
-        }
-        if let Ok(bound) = bind(address) {
-            return Ok((address, bound));
-        }
+impl PortPicker {
+    /// The `reserved` ports may be free now, but belong to nodes that will bind them later.
+    pub fn avoiding(reserved: impl IntoIterator<Item = u16>) -> Self {
+        Self { taken: reserved.into_iter().collect() }
     }
-    let Range { start, end } = PORT_RANGE;
-    Err(CliError::local(format!("no free port found on 127.0.0.1 between {start} and {end}")))
+
+    pub fn pick_for_node(&mut self) -> CliResult<LocalNodeAddresses> {
+        let quic = self.pick(UdpSocket::bind)?.into();
+        Ok(LocalNodeAddresses { http: self.pick_tcp()?.into(), quic })
+    }
+
+    pub fn pick_tcp(&mut self) -> CliResult<SocketAddr> {
+        self.pick(TcpListener::bind)
+    }
+
+    fn pick<T>(&mut self, bind: fn(SocketAddr) -> std::io::Result<T>) -> CliResult<SocketAddr> {
+        for _ in 0..MAX_PORT_ATTEMPTS {
+            let address = SocketAddr::from((Ipv4Addr::LOCALHOST, rand::random_range(PORT_RANGE)));
+            if !self.taken.insert(address.port()) {
+                continue;
+            }
+            let Err(error) = bind(address) else { return Ok(address) };
+            // A security policy may forbid single ports.
+            if !matches!(error.kind(), ErrorKind::AddrInUse | ErrorKind::PermissionDenied) {
+                return Err(CliError::local(format!("failed to bind {address}: {error}")));
+            }
+        }
+        let Range { start, end } = PORT_RANGE;
+        Err(CliError::local(format!("no free port found on 127.0.0.1 between {start} and {end}")))
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
     #[test]
     fn no_port_is_reserved_or_picked_twice() {
         // With 2,000 candidates, independent picks would almost certainly collide.
-        let reserved: Vec<u16> = (PORT_RANGE.start..PORT_RANGE.end - 2_000).collect();
-        let addresses = free_addresses(150, &reserved).unwrap();
-        let http: BTreeSet<u16> = addresses.iter().map(|node| node.http.port()).collect();
-        let quic: BTreeSet<u16> = addresses.iter().map(|node| node.quic.port()).collect();
-        assert_eq!((http.len(), quic.len()), (150, 150));
-        assert!(http.union(&quic).all(|port| !reserved.contains(port)));
+        let reserved = PORT_RANGE.start..PORT_RANGE.end - 2_000;
+        let mut picker = PortPicker::avoiding(reserved.clone());
+        let nodes = (0..150).map(|_| picker.pick_for_node().unwrap());
+        let ports: BTreeSet<u16> =
+            nodes.flat_map(|node| [node.http.port(), node.quic.port()]).collect();
+        assert_eq!(ports.len(), 300);
+        assert!(ports.iter().all(|port| !reserved.contains(port)));
     }
 }

@@ -2,13 +2,14 @@
 //! because they can be added and removed later, and a cluster that has none opens no port.
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 
 use faasm_config::{ClusterConfig, read_toml};
 use faasm_node::setup::{socket_address, write_atomically};
 use faasm_types::id::NodeId;
 
-use super::ports::bind_free_port;
+use super::ports::PortPicker;
+use super::workers;
 use crate::exit::{CliError, CliResult};
 use crate::local::layout::ClusterDirectory;
 
@@ -20,6 +21,11 @@ pub fn address(layout: &ClusterDirectory, node: NodeId) -> CliResult<Option<Sock
     Ok(load(layout)?.get(&node.to_string()).copied())
 }
 
+/// The ports of all web listeners, whether or not their nodes have bound them yet.
+pub fn ports(layout: &ClusterDirectory) -> CliResult<Vec<u16>> {
+    Ok(load(layout)?.values().map(SocketAddr::port).collect())
+}
+
 /// Gives every node a listener: on consecutive ports from `first_port`, or else on the port that it
 /// already has or on a free one.
 pub fn enable(
@@ -28,6 +34,8 @@ pub fn enable(
     first_port: Option<u16>,
 ) -> CliResult<()> {
     let mut addresses = if first_port.is_some() { WebAddresses::new() } else { load(layout)? };
+    let workers = workers::kept_addresses(layout)?;
+    let mut picker = PortPicker::avoiding([]);
     for (index, node) in config.nodes.iter().enumerate() {
         let name = NodeId(node.id).to_string();
         if addresses.contains_key(&name) {
@@ -37,6 +45,7 @@ pub fn enable(
         let on_host = |port| SocketAddr::new(ip, port);
         let is_taken = |port: u16| {
             config.nodes.iter().any(|other| other.http == node.http.host().with_port(port))
+                || workers.iter().any(|worker| worker.http == node.http.host().with_port(port))
                 || addresses.values().any(|other| *other == on_host(port))
         };
         let port = match first_port {
@@ -50,7 +59,7 @@ pub fn enable(
                 })?
             }
             None => loop {
-                let port = bind_free_port(TcpListener::bind, &[])?.0.port();
+                let port = picker.pick_tcp()?.port();
                 if !is_taken(port) {
                     break port;
                 }

@@ -14,7 +14,8 @@ use faasm_terminal::progress::Progress;
 use faasm_types::id::NodeId;
 
 use super::node_process::{node_command, tail};
-use super::ports::{LocalAddresses, free_addresses};
+use super::ports::{LocalNodeAddresses, PortPicker};
+use super::web;
 use crate::exit::{CliError, CliResult, file_error};
 use crate::local::interrupt::InterruptSignal;
 use crate::local::layout::ClusterDirectory;
@@ -59,18 +60,18 @@ impl LocalWorker {
     }
 
     /// Its addresses, unless it will join as a new node.
-    fn kept_addresses(&self) -> Option<LocalAddresses> {
+    fn kept_addresses(&self) -> Option<LocalNodeAddresses> {
         if WorkerDirectory::find(&self.dir)?.was_removed() {
             return None;
         }
-        self.address().map(|NodeAddress { http, quic, .. }| LocalAddresses { http, quic })
+        self.address().map(|NodeAddress { http, quic, .. }| LocalNodeAddresses { http, quic })
     }
 
     fn start(
         &self,
         layout: &ClusterDirectory,
         config: &ClusterConfig,
-        addresses: &LocalAddresses,
+        addresses: &LocalNodeAddresses,
         format: LogFormat,
     ) -> CliResult<Child> {
         std::fs::create_dir_all(&self.dir).map_err(file_error(&self.dir))?;
@@ -142,15 +143,9 @@ pub fn save_count(layout: &ClusterDirectory, count: u8) -> CliResult<()> {
     Ok(write_atomically(&layout.worker_count(), format!("{count}\n").as_bytes())?)
 }
 
-/// Returns the addresses of each worker node. A node binds its ports only after it has joined, so
-/// two that picked their own at the same time could get the same one.
-fn assign_addresses(workers: &[LocalWorker]) -> CliResult<Vec<LocalAddresses>> {
-    let kept: Vec<_> = workers.iter().map(LocalWorker::kept_addresses).collect();
-    let reserved: Vec<_> =
-        kept.iter().flatten().flat_map(|node| [node.http.port(), node.quic.port()]).collect();
-    let missing = kept.iter().filter(|addresses| addresses.is_none()).count();
-    let mut free = free_addresses(missing, &reserved)?;
-    Ok(kept.into_iter().filter_map(|addresses| addresses.or_else(|| free.pop())).collect())
+/// The addresses of the worker nodes that have joined, including the stopped ones.
+pub(super) fn kept_addresses(layout: &ClusterDirectory) -> CliResult<Vec<LocalNodeAddresses>> {
+    Ok(list(layout)?.iter().filter_map(LocalWorker::kept_addresses).collect())
 }
 
 /// Starts the worker nodes that are not running, and waits until all are ready.
@@ -162,10 +157,16 @@ pub fn start_missing(
     interrupt: &InterruptSignal,
 ) -> CliResult<()> {
     let mut pending = Vec::new();
-    let workers = list(layout)?;
-    let addresses = assign_addresses(&workers)?;
-    for (worker, addresses) in workers.into_iter().zip(&addresses) {
-        let start = || worker.start(layout, config, addresses, log);
+    // A node releases the ports that it picks until it needs them, so two that started together
+    // could pick the same one.
+    let kept = kept_addresses(layout)?;
+    let kept_ports = kept.iter().flat_map(|node| [node.http.port(), node.quic.port()]);
+    let mut picker = PortPicker::avoiding(kept_ports.chain(web::ports(layout)?));
+    for worker in list(layout)? {
+        let start = || {
+            let addresses = worker.kept_addresses().map_or_else(|| picker.pick_for_node(), Ok)?;
+            worker.start(layout, config, &addresses, log)
+        };
         let child = worker.running().is_none().then(start).transpose()?;
         pending.push((worker, child));
     }
