@@ -94,7 +94,9 @@ fn rust_webhook_verifies_forwards_and_counts() {
     // Cargo compares modification times, so it could mistake another checkout's crates for ours.
     let mut clean = Command::new(Path::new(ROOT).join("sdk/faasm-cargo"));
     clean.current_dir(Path::new(ROOT).join("examples/webhook/rust"));
-    clean.args(["clean", "--release", "-p", "webhook", "-p", "faasm-sdk"]);
+    // Unlike a build, this command ignores the target in the environment.
+    clean.args(["clean", "--release", "--target", "wasm32-wasip1"]);
+    clean.args(["--package", "webhook", "--package", "faasm-sdk"]);
     succeeds(use_cached_crates(&mut clean));
     check_webhook("rust");
 }
