@@ -29,7 +29,8 @@ from scheduling import run_all
 
 # A test that takes longer than this has hung, even on a busy machine.
 QUICK_SECONDS = 300
-LONG_SECONDS = 900
+# With empty caches, several Python suites compile their interpreters at the same time.
+LONG_SECONDS = 1800
 THOROUGH_SECONDS = 3600
 # How many of the slowest tests are listed.
 SLOWEST = 10
