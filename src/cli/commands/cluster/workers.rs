@@ -157,8 +157,8 @@ pub fn start_missing(
     interrupt: &InterruptSignal,
 ) -> CliResult<()> {
     let mut pending = Vec::new();
-    // A node releases the ports that it picks until it needs them, so two that started together
-    // could pick the same one.
+    // Given port 0, a node picks a free port but binds it only later. Two nodes that start together
+    // could pick the same one, so the ports are picked here.
     let kept = kept_addresses(layout)?;
     let kept_ports = kept.iter().flat_map(|node| [node.http.port(), node.quic.port()]);
     let mut picker = PortPicker::avoiding(kept_ports.chain(web::ports(layout)?));
