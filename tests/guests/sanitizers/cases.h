@@ -19,7 +19,8 @@ static int case_count;
 
 // These hide values from the optimizer.
 static volatile int zero;
-static void *volatile escaped;
+// With one variable for all threads, `hide` could return the pointer of another thread.
+static __thread void *volatile escaped;
 static volatile long long result;
 
 static void *hide(void *pointer)
