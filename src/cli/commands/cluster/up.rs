@@ -178,7 +178,7 @@ fn prepare(layout: &ClusterDirectory, args: &UpArgs) -> CliResult<ClusterConfig>
     if args.no_web {
         web::disable(layout)?;
     } else if args.web.is_some() || !(exists || is_in_options) {
-        web::enable(layout, &config, args.web.flatten())?;
+        web::enable(layout, &config, &workers::kept_addresses(layout)?, args.web.flatten())?;
     }
     Ok(config)
 }

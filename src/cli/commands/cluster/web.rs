@@ -8,8 +8,7 @@ use faasm_config::{ClusterConfig, read_toml};
 use faasm_node::setup::{socket_address, write_atomically};
 use faasm_types::id::NodeId;
 
-use super::ports::PortPicker;
-use super::workers;
+use super::ports::{LocalNodeAddresses, PortPicker};
 use crate::exit::{CliError, CliResult};
 use crate::local::layout::ClusterDirectory;
 
@@ -28,13 +27,13 @@ pub fn ports(layout: &ClusterDirectory) -> CliResult<Vec<u16>> {
 
 /// Gives every node a listener: on consecutive ports from `first_port`, or else on the port that it
 /// already has or on a free one.
-pub fn enable(
+pub(super) fn enable(
     layout: &ClusterDirectory,
     config: &ClusterConfig,
+    workers: &[LocalNodeAddresses],
     first_port: Option<u16>,
 ) -> CliResult<()> {
     let mut addresses = if first_port.is_some() { WebAddresses::new() } else { load(layout)? };
-    let workers = workers::kept_addresses(layout)?;
     let mut picker = PortPicker::avoiding([]);
     for (index, node) in config.nodes.iter().enumerate() {
         let name = NodeId(node.id).to_string();
