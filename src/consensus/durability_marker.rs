@@ -42,7 +42,11 @@ impl DurabilityMarker {
     }
 }
 
-pub struct DurabilityMarkerFile(Option<Arc<dyn FileExt + Send + Sync>>);
+pub struct DurabilityMarkerFile {
+    file: Arc<dyn FileExt + Send + Sync>,
+    /// Whether the last write has failed.
+    has_failed: bool,
+}
 
 impl DurabilityMarkerFile {
     /// Opens or creates the file and reads its marker, which is `None` if the file is new or
@@ -58,17 +62,19 @@ impl DurabilityMarkerFile {
         file: Arc<dyn FileExt + Send + Sync>,
     ) -> std::io::Result<(Self, Option<DurabilityMarker>)> {
         let marker = read_from(&*file)?;
-        Ok((Self(Some(file)), marker))
+        Ok((Self { file, has_failed: false }, marker))
     }
 
-    /// Overwrites the marker. A failure is logged once and otherwise ignored, because the log works
-    /// without a marker.
+    /// Overwrites the marker. The log works without a marker, so the first of consecutive failures
+    /// is logged, and the marker lags until a write succeeds.
     pub fn write(&mut self, marker: &DurabilityMarker) {
-        let Some(file) = &self.0 else { return };
-        if let Err(error) = file.write_all_at(&encode(marker), 0) {
+        let result = self.file.write_all_at(&encode(marker), 0);
+        if let Err(error) = &result
+            && !self.has_failed
+        {
             tracing::warn!(%error, "failed to record the length of a log; truncation may go undetected");
-            self.0 = None;
         }
+        self.has_failed = result.is_err();
     }
 }
 
@@ -126,6 +132,33 @@ mod tests {
             std::fs::write(&path, &bad).unwrap();
             assert_eq!(DurabilityMarkerFile::open(&path).unwrap().1, None, "byte {at}");
         }
+    }
+
+    /// A file whose first write fails.
+    struct BrieflyFullFile(File, std::sync::Once);
+
+    impl FileExt for BrieflyFullFile {
+        fn read_at(&self, into: &mut [u8], offset: u64) -> std::io::Result<usize> {
+            self.0.read_at(into, offset)
+        }
+
+        fn write_at(&self, bytes: &[u8], offset: u64) -> std::io::Result<usize> {
+            if self.1.is_completed() {
+                return self.0.write_at(bytes, offset);
+            }
+            self.1.call_once(|| {});
+            Err(ErrorKind::StorageFull.into())
+        }
+    }
+
+    #[test]
+    fn a_marker_is_written_again_after_a_failure() {
+        let file = Arc::new(BrieflyFullFile(tempfile::tempfile().unwrap(), std::sync::Once::new()));
+        let (mut marker_file, _) = DurabilityMarkerFile::new(file.clone()).unwrap();
+        marker_file.write(&MARKER);
+        assert_eq!(read_from(&*file).unwrap(), None);
+        marker_file.write(&MARKER);
+        assert_eq!(read_from(&*file).unwrap(), Some(MARKER));
     }
 
     #[test]
