@@ -14,6 +14,8 @@ pub type OpId = u64;
 pub enum OpOutcome {
     Returned(ModelOutput),
     NoEffect,
+    /// A write has either taken effect by now, or never will.
+    Fenced,
     /// A write may take effect at any later time.
     Indeterminate,
 }
@@ -61,6 +63,7 @@ impl ValueHistory {
         }
         let candidates = match outcome {
             OpOutcome::Returned(_) => self.linearize(id),
+            OpOutcome::Fenced => &self.linearize(id) | &self.possible,
             OpOutcome::NoEffect | OpOutcome::Indeterminate => std::mem::take(&mut self.possible),
         };
         self.pending.remove(&id);
@@ -140,6 +143,7 @@ mod tests {
         };
         assert_eq!(accepted(OpOutcome::Returned(new)), [false, false, false, true]);
         assert_eq!(accepted(OpOutcome::NoEffect), [true, false, false, false]);
+        assert_eq!(accepted(OpOutcome::Fenced), [true, false, false, true]);
         assert_eq!(accepted(OpOutcome::Indeterminate), [true, true, false, true]);
     }
 }

@@ -177,6 +177,8 @@ impl Workload {
         invocation.outcome = match &result {
             Ok(output) => OpOutcome::Returned(*output),
             Err(StateError::Indeterminate(_)) => OpOutcome::Indeterminate,
+            // An earlier attempt may have been logged before the lock was lost.
+            Err(StateError::Rejected(OpRejection::LockLost)) => OpOutcome::Fenced,
             Err(error) => {
                 tracing::debug!(id = invocation.id, %error, "an operation has failed");
                 OpOutcome::NoEffect
