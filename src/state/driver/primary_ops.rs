@@ -293,6 +293,7 @@ impl ShardDriver {
             }
         }
         self.retry_replicas(now);
+        self.retry_removals(now);
         self.save_doubts();
         match self.store.release_held_chunks() {
             Err(error @ StoreError::Log(_)) => self.fail_replica(ShardId(0), &error, now),

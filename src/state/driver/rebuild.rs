@@ -2,13 +2,17 @@
 //! shards often move at once, so the steps of one round share an fsync. Slow work runs on a
 //! blocking thread, so that it does not delay the node's other shards.
 
-use std::time::Instant;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use faasm_wire::state::shards::ShardId;
 
 use super::{ShardDriver, ShardInput};
 use crate::replica::ReplicaEvent;
 use crate::store::{DeletionProof, OldReplica, RecordPoint, StoreError};
+
+/// Each attempt at a removal has the primary read its whole replica.
+const REMOVAL_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// The replicas that failed, or an error that applies to all of them.
 pub type RebuildResult = Result<Vec<(ShardId, StoreError)>, StoreError>;
@@ -18,6 +22,8 @@ pub type RebuildResult = Result<Vec<(ShardId, StoreError)>, StoreError>;
 pub struct ReplicaRebuild {
     /// Replicas to delete because they are no longer needed.
     discarded: Vec<DeletionProof>,
+    /// Replicas whose deletion has failed, each with the time of the next attempt.
+    undeleted: BTreeMap<ShardId, Instant>,
     /// Replicas to rebuild, each with its round and the base record of the import.
     starting: Vec<(ShardId, u64, RecordPoint)>,
     /// Replicas that are fully imported and wait to be synced.
@@ -51,6 +57,19 @@ impl ShardDriver {
         self.rebuild.discarded.push(proof);
     }
 
+    /// Hosts the replicas whose deletion has failed again, so that their removal is confirmed anew.
+    /// The old proofs no longer hold, because the other replicas may have been damaged since.
+    pub(super) fn retry_removals(&mut self, now: Instant) {
+        let due: Vec<_> = self.rebuild.undeleted.extract_if(.., |_, at| *at <= now).collect();
+        for (shard, _) in due {
+            let entry = self.table.get(shard).filter(|_| !self.replicas.contains_key(&shard));
+            if let Some(entry) = entry.map(|entry| (**entry).clone()) {
+                self.open_replica(shard, now);
+                self.notify(shard, ReplicaEvent::Table(Some(entry)), now);
+            }
+        }
+    }
+
     /// Queues the start of a rebuild from the primary.
     pub(super) fn queue_import(&mut self, shard: ShardId, round: u64, base: RecordPoint) {
         self.rebuild.starting.push((shard, round, base));
@@ -62,7 +81,9 @@ impl ShardDriver {
         if !discarded.is_empty()
             && let Err(error) = self.store.delete_replicas(&discarded)
         {
-            tracing::warn!(%error, "failed to remove replicas that are no longer needed");
+            tracing::warn!(%error, "failed to remove replicas that are no longer needed; it will be retried");
+            let retries = discarded.iter().map(|proof| (proof.shard(), now + REMOVAL_RETRY_DELAY));
+            self.rebuild.undeleted.extend(retries);
         }
         let starting = std::mem::take(&mut self.rebuild.starting);
         if starting.is_empty() {

@@ -118,6 +118,13 @@ fn values_can_be_read_and_deleted_without_free_inodes() {
 }
 
 #[test]
+fn a_failed_removal_of_a_replica_is_repeated() {
+    assert_seeds_pass("state::sim::a_failed_removal", 4, |seed| {
+        simulate(seed, cluster_of(4, seed), scenarios::drain_full_disk)
+    });
+}
+
+#[test]
 fn five_nodes_that_lose_two_commit_again_within_ten_seconds() {
     assert_seeds_pass("state::sim::five_nodes", 4, |seed| {
         simulate(seed, cluster_of(5, seed), scenarios::lose_two_of_five)

@@ -7,6 +7,7 @@ use faasm_wire::protocol::PROTOCOL_0_5;
 use faasm_wire::state::OpRejection;
 use rand::Rng;
 use rand::seq::IndexedRandom;
+use rustix::io::Errno;
 use tokio::time::{sleep, timeout};
 
 use super::damage::Disaster;
@@ -97,6 +98,18 @@ pub async fn exhaust_inodes(mut world: SimWorld) -> Result<(), Violation> {
             performed.map_err(|error| violation!("{key} is unusable without inodes: {error}"))?;
         }
     }
+    world.heal_and_check().await
+}
+
+/// Drains a node that cannot write to its disk. It must delete its replicas once it can.
+pub async fn drain_full_disk(mut world: SimWorld) -> Result<(), Violation> {
+    world.heal_and_check().await?;
+    let state = world.cluster.raft.state();
+    let (_, entry) = state.table.iter().next().expect("there is a shard");
+    let node = world.node(entry.owner).clone();
+    node.disk.lock().faults.error = Some((Errno::NOSPC, 1.0));
+    world.cluster.raft.faults.lock().draining.insert(node.id);
+    sleep(Duration::from_secs(30)).await;
     world.heal_and_check().await
 }
 

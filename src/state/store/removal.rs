@@ -23,6 +23,10 @@ pub struct DeletionProof {
 }
 
 impl DeletionProof {
+    pub fn shard(self) -> ShardId {
+        self.shard
+    }
+
     /// The shard is assigned to other nodes, and all of them are in sync. The entry must be current,
     /// and its primary must have been seen to serve the shard.
     pub fn reassigned(shard: ShardId, entry: &ShardEntry, me: NodeId) -> Option<Self> {
