@@ -157,13 +157,14 @@ fn repair_log(store: &StoreOptions, quarantine: &Quarantine) -> Result<bool, Sto
             LogCondition::Damaged(damaged) => damaged,
         };
         let has_files = !damaged.files.is_empty();
+        let reason = damaged.reason.clone();
         let salvaged = SalvagedLog::read(&path, damaged).map_err(failed)?;
         let lost_records = salvaged.lost_records().count();
         // The log may only have been moved, and nothing else has these records.
         if lost_records > 0 && !has_files && !store.has_peers {
             return Ok(false);
         }
-        tracing::error!(dir = %path, lost_records, "the state log is damaged; salvaging it");
+        tracing::error!(dir = %path, reason, lost_records, "the state log is damaged; salvaging it");
         let written = salvaged.write(&unfinished, &log_options(store, None));
         written.map_err(|error| failed_to_open(&unfinished, &error))?;
         unfinished.move_durably(&replacement).map_err(failed)?;

@@ -27,6 +27,8 @@ pub enum LogCondition {
 pub struct DamagedLog {
     pub expected: LogSummary,
     pub files: Vec<LogFileName>,
+    /// The first sign of the damage.
+    pub reason: String,
 }
 
 /// What the readable batches have of one shard.
@@ -46,7 +48,7 @@ struct LogInspection {
     last_commit: u64,
     log_id: Option<u64>,
     found: Vec<FoundShard>,
-    has_damage: bool,
+    damage: Option<String>,
     has_unreadable_blocks: bool,
 }
 
@@ -63,7 +65,7 @@ pub fn inspect(dir: &DiskPath) -> io::Result<LogCondition> {
         confirmed: stored.commit.max(confirmed_commit(dir)?),
         last_commit: 0,
         found: vec![FoundShard::default(); usize::from(SHARDS)],
-        has_damage: false,
+        damage: None,
         has_unreadable_blocks: false,
     };
     for queue in files.chunk_by(|one, next| one.is_append == next.is_append) {
@@ -95,7 +97,9 @@ pub fn confirm_commit(dir: &DiskPath, commit: u64) -> io::Result<()> {
 
 impl LogInspection {
     fn add_queue(&mut self, log: &DiskPath, queue: &[LogFileName]) -> io::Result<()> {
-        self.has_damage |= queue.windows(2).any(|pair| pair[1].number != pair[0].number + 1);
+        if let Some(pair) = queue.windows(2).find(|pair| pair[1].number != pair[0].number + 1) {
+            self.note_damage(&pair[1], "follows a missing file");
+        }
         // Only the last file with data may end in a torn write or in unused blocks.
         let mut is_torn = false;
         for (index, name) in queue.iter().enumerate() {
@@ -104,7 +108,12 @@ impl LogInspection {
             if index + 1 == queue.len() && file.is_empty() {
                 break;
             }
-            self.has_damage |= is_torn || !file.has_header();
+            if is_torn {
+                self.note_damage(name, "follows a file with an unreadable end");
+            }
+            if !file.has_header() {
+                self.note_damage(name, "has no valid header");
+            }
             let mut batches = file.batches(self.log_id);
             let mut next = batches.next();
             is_torn = false;
@@ -112,13 +121,19 @@ impl LogInspection {
                 next = batches.next();
                 let is_last = name.is_append && index + 1 == queue.len() && next.is_none();
                 if !(is_last && self.is_torn_write(&batch)) {
-                    self.add_batch(&batch, name.is_append);
+                    self.add_batch(&batch, name);
                 }
             }
             is_torn |= !batches.is_at_end();
-            self.has_damage |= batches.has_skipped;
+            if batches.has_skipped {
+                self.note_damage(name, "has an unreadable batch");
+            }
         }
         Ok(())
+    }
+
+    fn note_damage(&mut self, file: &LogFileName, what: &str) {
+        self.damage.get_or_insert_with(|| format!("{} {what}", file.name));
     }
 
     fn is_torn_write(&self, batch: &Batch<'_>) -> bool {
@@ -126,8 +141,10 @@ impl LogInspection {
             && batch.node_number(KEY_COMMITS).is_some_and(|commit| commit > self.confirmed)
     }
 
-    fn add_batch(&mut self, batch: &Batch<'_>, is_append: bool) {
-        self.has_damage |= !batch.is_intact;
+    fn add_batch(&mut self, batch: &Batch<'_>, file: &LogFileName) {
+        if !batch.is_intact {
+            self.note_damage(file, "has entries that do not match their checksum");
+        }
         if let Some(id) = batch.node_number(KEY_LOG_ID) {
             // A summary of another log says nothing about this one.
             self.expected.take_if(|expected| expected.log_id != id);
@@ -135,8 +152,8 @@ impl LogInspection {
         }
         if let Some(commit) = batch.node_number(KEY_COMMITS) {
             self.last_commit = self.last_commit.max(commit);
-            let expected = self.expected.as_mut();
-            if let Some(expected) = expected.filter(|it| is_append && it.commit + 1 == commit) {
+            let expected = self.expected.as_mut().filter(|_| file.is_append);
+            if let Some(expected) = expected.filter(|it| it.commit + 1 == commit) {
                 advance(expected, batch);
             }
         }
@@ -159,17 +176,24 @@ impl LogInspection {
                 LogCondition::Unreadable
             } else {
                 let durable = self.last_commit.saturating_sub(1);
-                let is_new = self.has_damage && durable > self.confirmed;
+                let is_new = self.damage.is_some() && durable > self.confirmed;
                 LogCondition::Unknown { durable: is_new.then_some(durable) }
             };
         };
-        let is_complete = self.last_commit == expected.commit
-            && self.found.iter().zip(&expected.shards).all(|(found, shard)| found.matches(shard));
-        if is_complete && !self.has_damage && !self.has_unreadable_blocks {
-            LogCondition::Intact
+        let differing =
+            expected.iter().find(|(id, shard)| !self.found[usize::from(id.0)].matches(shard));
+        let reason = if self.has_unreadable_blocks {
+            "the disk cannot read some of its blocks".to_owned()
+        } else if let Some(damage) = self.damage {
+            damage
+        } else if self.last_commit != expected.commit {
+            format!("it ends at commit {} instead of {}", self.last_commit, expected.commit)
+        } else if let Some((shard, _)) = differing {
+            format!("what it has of {shard} differs from its summary")
         } else {
-            LogCondition::Damaged(DamagedLog { expected, files })
-        }
+            return LogCondition::Intact;
+        };
+        LogCondition::Damaged(DamagedLog { expected, files, reason })
     }
 }
 
