@@ -81,6 +81,7 @@ use faasm_wire::consensus::CommandResponse;
 use faasm_wire::consensus::members::KeyHash;
 
 pub use self::raft::engine_files::unless_panicking;
+pub use self::raft::engine_header::UnalignedLogReader;
 pub use error::{ConsensusStartError, ProposeError};
 pub use handle::Consensus;
 pub use history::is_pinned_by_actors;

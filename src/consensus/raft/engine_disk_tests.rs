@@ -184,6 +184,21 @@ fn a_torn_tail_costs_the_last_write_only() {
 }
 
 #[test]
+fn a_damaged_alignment_in_the_header_of_a_file_is_ignored() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut disk, _) = open(dir.path());
+    append(&mut disk, &hard(1, 1), &entries(1..=3, 1));
+    drop(disk);
+    let mut bytes = fs::read(log_file(dir.path())).unwrap();
+    // The alignment becomes 2^56, and the file ends in preallocated zeros, as after a crash.
+    bytes[61] ^= 1;
+    bytes.extend([0; 4_096]);
+    fs::write(log_file(dir.path()), &bytes).unwrap();
+    assert_eq!(inspect(dir.path()).unwrap().0.entries, entries(1..=3, 1));
+    assert_eq!(open(dir.path()).1.entries, entries(1..=3, 1));
+}
+
+#[test]
 fn a_log_that_lost_acknowledged_data_is_rejected_at_every_start() {
     let damages: [fn(&mut Vec<u8>, usize); 4] = [
         |bytes, first| bytes[first + 20] ^= 1,

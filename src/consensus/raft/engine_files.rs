@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use raft_engine::env::{DefaultFileSystem, FileSystem, Handle, Permission, WriteExt};
 
+use super::engine_header::UnalignedLogReader;
 use crate::membership::identity::replace_atomically;
 
 /// The directory beside the log that holds the tails that were cut off.
@@ -19,6 +20,7 @@ pub const TAILS_DIR: &str = "tails";
 
 type DefaultHandle = <DefaultFileSystem as FileSystem>::Handle;
 type DefaultStream = <DefaultFileSystem as FileSystem>::Writer;
+type LogReader = UnalignedLogReader<DefaultStream>;
 
 /// Saves a tail that is not all zeros in [`TAILS_DIR`] before it truncates the file.
 pub struct TailSavingFiles;
@@ -53,7 +55,7 @@ pub fn unless_panicking(synced: io::Result<()>) -> io::Result<()> {
 
 impl FileSystem for TailSavingFiles {
     type Handle = TailSavingFile;
-    type Reader = DefaultStream;
+    type Reader = LogReader;
     type Writer = DefaultStream;
 
     fn create<P: AsRef<Path>>(&self, path: P) -> io::Result<TailSavingFile> {
@@ -75,8 +77,8 @@ impl FileSystem for TailSavingFiles {
         DefaultFileSystem.rename(from, to)
     }
 
-    fn new_reader(&self, handle: Arc<TailSavingFile>) -> io::Result<DefaultStream> {
-        DefaultFileSystem.new_reader(handle.inner.clone())
+    fn new_reader(&self, handle: Arc<TailSavingFile>) -> io::Result<LogReader> {
+        DefaultFileSystem.new_reader(handle.inner.clone()).map(LogReader::new)
     }
 
     fn new_writer(&self, handle: Arc<TailSavingFile>) -> io::Result<DefaultStream> {
@@ -148,7 +150,7 @@ impl Handle for ReadOnlyFile {
 
 impl FileSystem for ReadOnlyFiles {
     type Handle = ReadOnlyFile;
-    type Reader = DefaultStream;
+    type Reader = LogReader;
     type Writer = DiscardingWriter;
 
     fn create<P: AsRef<Path>>(&self, _: P) -> io::Result<ReadOnlyFile> {
@@ -170,8 +172,9 @@ impl FileSystem for ReadOnlyFiles {
         Ok(())
     }
 
-    fn new_reader(&self, handle: Arc<ReadOnlyFile>) -> io::Result<DefaultStream> {
-        DefaultFileSystem.new_reader(handle.inner.clone().ok_or(ErrorKind::NotFound)?)
+    fn new_reader(&self, handle: Arc<ReadOnlyFile>) -> io::Result<LogReader> {
+        let inner = handle.inner.clone().ok_or(ErrorKind::NotFound)?;
+        DefaultFileSystem.new_reader(inner).map(LogReader::new)
     }
 
     fn new_writer(&self, _: Arc<ReadOnlyFile>) -> io::Result<DiscardingWriter> {

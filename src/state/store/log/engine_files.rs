@@ -13,7 +13,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 
-use faasm_consensus::unless_panicking;
+use faasm_consensus::{UnalignedLogReader, unless_panicking};
 use raft_engine::env::{FileSystem, Handle, Permission, WriteExt};
 use raft_engine::{Config, Engine, Error};
 
@@ -159,7 +159,7 @@ impl Handle for LogFile {
 
 impl FileSystem for LogFiles {
     type Handle = LogFile;
-    type Reader = FileCursor;
+    type Reader = UnalignedLogReader<FileCursor>;
     type Writer = LogWriter;
 
     /// The engine does not sync the directory after it has created its first file.
@@ -192,12 +192,13 @@ impl FileSystem for LogFiles {
         self.dir.with_path(from.as_ref()).rename(&self.dir.with_path(to.as_ref()))
     }
 
-    fn new_reader(&self, handle: Arc<LogFile>) -> io::Result<FileCursor> {
-        Ok(FileCursor { file: handle.file.clone(), offset: 0 })
+    fn new_reader(&self, handle: Arc<LogFile>) -> io::Result<Self::Reader> {
+        Ok(UnalignedLogReader::new(FileCursor { file: handle.file.clone(), offset: 0 }))
     }
 
     fn new_writer(&self, handle: Arc<LogFile>) -> io::Result<LogWriter> {
-        Ok(LogWriter { inner: self.new_reader(handle)?, allocated: 0, filled: 0 })
+        let inner = FileCursor { file: handle.file.clone(), offset: 0 };
+        Ok(LogWriter { inner, allocated: 0, filled: 0 })
     }
 }
 
@@ -375,6 +376,22 @@ mod tests {
         std::fs::write(file(2), second(&first)).unwrap();
         let check = |engine: LogEngine| assert_eq!(engine.get(1, b"key").unwrap(), b"value");
         open(config, None).map(check).is_ok()
+    }
+
+    #[test]
+    fn a_damaged_alignment_in_the_header_of_a_file_is_ignored() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = Config { dir: dir.path().to_str().unwrap().into(), ..Config::default() };
+        let mut batch = LogBatch::default();
+        batch.put(1, b"key".to_vec(), b"value".to_vec()).unwrap();
+        open(config.clone(), None).unwrap().write(&mut batch, true).unwrap();
+        let file = dir.path().join("0000000000000001.raftlog");
+        let mut bytes = std::fs::read(&file).unwrap();
+        // The alignment becomes 2^56, and the file ends in preallocated zeros, as after a crash.
+        bytes[61] ^= 1;
+        bytes.extend(ZEROS);
+        std::fs::write(&file, bytes).unwrap();
+        assert_eq!(open(config, None).unwrap().get(1, b"key").unwrap(), b"value");
     }
 
     #[test]
