@@ -35,6 +35,11 @@ impl LogFileName {
         let number = number.parse().ok().filter(|_| is_append || queue == "rewrite")?;
         Some(Self { is_append, number, name: name.to_owned() })
     }
+
+    /// The name of another file of the same queue.
+    pub fn with_number(&self, number: u64) -> String {
+        format!("{number:016}.{}", if self.is_append { "raftlog" } else { "rewrite" })
+    }
 }
 
 #[derive(Debug)]

@@ -7,6 +7,7 @@
 //!   log is rarely read, and a virtual machine may have to fault in each page that it has not used
 //!   recently from its host.
 
+use std::collections::BTreeMap;
 use std::io::{self, Seek, SeekFrom, Write};
 use std::ops::Deref;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -14,10 +15,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use faasm_consensus::{UnalignedLogReader, unless_panicking};
+use parking_lot::Mutex;
 use raft_engine::env::{FileSystem, Handle, Permission, WriteExt};
 use raft_engine::{Config, Engine, Error};
 
-use crate::store::disk::{DiskFile, DiskPath, FileCursor, OpenMode, is_zeros};
+use super::batches::LogFileName;
+use crate::store::disk::{DiskFile, DiskPath, FileCursor, OpenMode, if_found, is_zeros};
 
 /// The file system's block size.
 const BLOCK: u64 = 4 << 10;
@@ -59,7 +62,7 @@ pub fn open(
     on_tail: Option<TailHandler>,
 ) -> raft_engine::Result<LogEngine> {
     let config = Config { enable_log_recycle: false, ..config };
-    let files = Arc::new(LogFiles { dir: dir.clone(), on_tail });
+    let files = Arc::new(LogFiles::new(dir.clone(), on_tail));
     let open = || Engine::open_with_file_system(config.clone(), files.clone());
     let open = || open().map(|engine| LogEngine(Some(engine)));
     dir.ensure_dir()?;
@@ -121,6 +124,14 @@ fn has_only_zeros(path: &DiskPath, from: u64) -> io::Result<bool> {
 pub struct LogFiles {
     dir: DiskPath,
     on_tail: Option<TailHandler>,
+    /// The number of the next file to delete, by [`LogFileName::is_append`].
+    next_deletions: Mutex<BTreeMap<bool, u64>>,
+}
+
+impl LogFiles {
+    fn new(dir: DiskPath, on_tail: Option<TailHandler>) -> Self {
+        Self { dir, on_tail, next_deletions: Mutex::default() }
+    }
 }
 
 pub struct LogFile {
@@ -183,9 +194,21 @@ impl FileSystem for LogFiles {
         })
     }
 
+    /// The engine deletes the files of a queue in order, but after an error it forgets the rest of
+    /// that purge. Those files are deleted here, because a gap would look like a lost file.
     fn delete<P: AsRef<Path>>(&self, path: P) -> io::Result<()> {
-        // If a crash undid only an earlier deletion, the gap would look like a lost file.
-        self.dir.with_path(path.as_ref()).remove_durably()
+        let path = self.dir.with_path(path.as_ref());
+        let Some(last) = LogFileName::parse(&path.name()) else { return path.remove_durably() };
+        let mut next_deletions = self.next_deletions.lock();
+        let next = next_deletions.entry(last.is_append).or_insert(last.number);
+        while *next <= last.number {
+            let file = self.dir.join(last.with_number(*next));
+            if_found(file.remove_file())?;
+            // If a crash undid only an earlier deletion, that would leave a gap too.
+            file.sync_parent()?;
+            *next += 1;
+        }
+        Ok(())
     }
 
     fn rename<P: AsRef<Path>>(&self, from: P, to: P) -> io::Result<()> {
@@ -282,7 +305,7 @@ mod tests {
     }
 
     fn files() -> LogFiles {
-        LogFiles { dir: DiskPath::os(""), on_tail: None }
+        LogFiles::new(DiskPath::os(""), None)
     }
 
     fn bytes(random: &mut StdRng) -> Vec<u8> {
@@ -326,6 +349,26 @@ mod tests {
         disk.lock().faults.fails_all_syncs = true;
         drop(engine);
         assert_eq!(disk.lock().syncs - syncs_before, 2, "both queues should be closed");
+    }
+
+    #[test]
+    fn a_purge_also_deletes_the_files_that_a_failed_one_has_left() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = |number: u64| dir.path().join(format!("{number:016}.raftlog"));
+        let rewritten = dir.path().join("0000000000000004.rewrite");
+        for path in [file(1), file(4), file(5), file(6), rewritten.clone()] {
+            std::fs::write(path, b"data").unwrap();
+        }
+        let files = LogFiles::new(DiskPath::os(dir.path()), None);
+        std::fs::create_dir(file(3)).unwrap();
+        files.delete(file(3)).unwrap_err();
+        std::fs::remove_dir(file(3)).unwrap();
+        std::fs::write(file(3), b"data").unwrap();
+        files.delete(file(5)).unwrap();
+        // The engine has not asked to delete the first file, which may precede a lost one.
+        let left: Vec<u64> = (1..=6).filter(|number| file(*number).exists()).collect();
+        assert_eq!(left, [1, 6]);
+        assert!(rewritten.exists());
     }
 
     /// The bytes fetched from disk when the file is read.
