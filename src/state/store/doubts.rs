@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::StoreError;
-use super::disk::{DiskPath, is_not_found};
+use super::disk::{DiskPath, if_found, is_not_found};
 use crate::replica::{ReplicaDoubt, ReplicaTrust};
 
 const FILE: &str = "suspects";
@@ -81,7 +81,8 @@ impl StoredDoubts {
             return Ok(());
         }
         let saved = if state.doubts.is_empty() {
-            self.path.remove_durably()
+            // An earlier attempt may have removed the file, and then failed to sync its directory.
+            if_found(self.path.remove_file()).and_then(|_| self.path.sync_parent())
         } else {
             self.path.replace_atomically(encode(&state.doubts).as_bytes())
         };
@@ -135,8 +136,30 @@ mod tests {
     use std::fs;
 
     use faasm_types::id::NodeId;
+    use rand::SeedableRng;
+    use rand::rngs::StdRng;
 
     use super::*;
+    use crate::sim::disk::SimDisk;
+
+    #[test]
+    fn the_removal_of_the_last_doubt_is_not_saved_until_its_directory_is_synced() {
+        let root = tempfile::tempdir().unwrap();
+        let disk = SimDisk::new(root.path().to_owned(), StdRng::seed_from_u64(1));
+        let dir = DiskPath::new(disk.clone(), root.path().join("state"));
+        dir.ensure_dir().unwrap();
+        let stored = StoredDoubts::read(&dir).unwrap();
+        stored.suspect([ShardId(7)]);
+        stored.save().unwrap();
+        stored.set(ShardId(7), ReplicaDoubt::default());
+        // A directory cannot be synced without a descriptor, but a file can be removed.
+        disk.lock().faults.descriptor_limit = Some(0);
+        stored.save().unwrap_err();
+        stored.save().unwrap_err();
+        disk.lock().faults.descriptor_limit = None;
+        stored.save().unwrap();
+        assert!(!dir.join(FILE).exists().unwrap());
+    }
 
     #[test]
     fn doubts_survive_a_restart_and_any_flipped_bit_makes_all_replicas_suspect() {
