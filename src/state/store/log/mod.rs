@@ -51,7 +51,7 @@ pub use self::summary::SUMMARY_FILE;
 use self::summary::{LogSummary, SummaryFile};
 pub use self::trailer::CheckedRecord;
 use super::StoreError;
-use super::disk::{DiskPath, OpenMode, is_medium_error};
+use super::disk::{DiskFile, DiskPath, OpenMode, is_medium_error};
 use crate::values::LoggedHash;
 
 /// With more threads, the order of the reads would not be deterministic.
@@ -125,13 +125,7 @@ impl ShardLog {
     pub fn open(dir: &DiskPath, options: &LogOptions) -> Result<Self, raft_engine::Error> {
         let engine = open_engine(dir, options)?;
         let marker = dir.parent().join(CONFIRMED_FILE).open(OpenMode::Create)?;
-        let (marker, confirmed) = match DurabilityMarkerFile::new(marker.clone()) {
-            Err(error) if is_medium_error(&error) => {
-                marker.set_len(0)?;
-                DurabilityMarkerFile::new(marker)?
-            }
-            read => read?,
-        };
+        let (marker, confirmed) = open_marker(marker)?;
         let confirmed = confirmed.map_or(0, |confirmed| confirmed.writes);
         let confirmed = confirmed.max(summary::read(&dir.parent())?.commit);
         match engine.get(NODE_REGION, KEY_FORMAT) {
@@ -454,6 +448,19 @@ impl ShardLog {
             Ok(Err(error)) => tracing::warn!(%error, "failed to remove old files of the state log"),
             Err(_) => self.failed.store(true, Ordering::Release),
         }
+    }
+}
+
+/// Empties a marker that the disk cannot read, so that it can be written again.
+fn open_marker(
+    file: DiskFile,
+) -> std::io::Result<(DurabilityMarkerFile, Option<DurabilityMarker>)> {
+    match DurabilityMarkerFile::new(file.clone()) {
+        Err(error) if is_medium_error(&error) => {
+            file.set_len(0)?;
+            DurabilityMarkerFile::new(file)
+        }
+        read => read,
     }
 }
 
