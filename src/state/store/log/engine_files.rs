@@ -67,6 +67,8 @@ pub fn open(
     let open = || open().map(|engine| LogEngine(Some(engine)));
     dir.ensure_dir()?;
     dir.sync_parent()?;
+    // A process may have been killed just after it had created the file that receives the commits.
+    dir.open(OpenMode::Read)?.sync_all()?;
     // This comes first, because recovery also empties a last file whose header is corrupt.
     let abandoned = abandoned_files(dir)?;
     match open() {
@@ -298,7 +300,7 @@ mod tests {
     use rand::{Rng, RngCore, SeedableRng};
 
     use super::*;
-    use crate::sim::disk::SimDisk;
+    use crate::sim::disk::{CrashKind, SimDisk};
 
     fn open(config: Config, on_tail: Option<TailHandler>) -> raft_engine::Result<LogEngine> {
         super::open(&DiskPath::os(&config.dir), config, on_tail)
@@ -349,6 +351,25 @@ mod tests {
         disk.lock().faults.fails_all_syncs = true;
         drop(engine);
         assert_eq!(disk.lock().syncs - syncs_before, 2, "both queues should be closed");
+    }
+
+    #[test]
+    fn commits_to_a_file_that_a_killed_process_has_created_survive_a_power_failure() {
+        for seed in 0..10 {
+            let root = tempfile::tempdir().unwrap();
+            let disk = SimDisk::new(root.path().to_owned(), StdRng::seed_from_u64(seed));
+            let dir = DiskPath::new(disk.clone(), root.path().join("log"));
+            let path = dir.as_path().to_str().unwrap();
+            let config = Config { dir: path.into(), ..Config::default() };
+            let open = || super::open(&dir, config.clone(), None).unwrap();
+            drop(open());
+            dir.join("0000000000000002.raftlog").open(OpenMode::Create).unwrap();
+            let mut batch = LogBatch::default();
+            batch.put(1, b"key".to_vec(), b"value".to_vec()).unwrap();
+            open().write(&mut batch, true).unwrap();
+            disk.lock().crash(CrashKind::PowerFailure);
+            assert_eq!(open().get(1, b"key").as_deref(), Some(&b"value"[..]), "seed {seed}");
+        }
     }
 
     #[test]
