@@ -295,6 +295,7 @@ impl ShardDriver {
         self.retry_replicas(now);
         self.retry_removals(now);
         self.save_doubts();
+        self.store.save_failed_records();
         match self.store.release_held_chunks() {
             Err(error @ StoreError::Log(_)) => self.fail_replica(ShardId(0), &error, now),
             // The chunks stay in memory, and their records in the log.

@@ -254,10 +254,9 @@ impl DiskPath {
 
     /// Removes this file durably, if it exists.
     pub fn remove_durably(&self) -> io::Result<()> {
-        match if_found(self.remove_file())? {
-            Some(()) => self.sync_parent(),
-            None => Ok(()),
-        }
+        if_found(self.remove_file())?;
+        // An earlier attempt may have removed the file, and then failed to sync its directory.
+        self.sync_parent()
     }
 
     /// Removes this directory with its contents, if it exists.

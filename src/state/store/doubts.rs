@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::StoreError;
-use super::disk::{DiskPath, if_found, is_not_found};
+use super::disk::{DiskPath, is_not_found};
 use crate::replica::{ReplicaDoubt, ReplicaTrust};
 
 const FILE: &str = "suspects";
@@ -81,8 +81,7 @@ impl StoredDoubts {
             return Ok(());
         }
         let saved = if state.doubts.is_empty() {
-            // An earlier attempt may have removed the file, and then failed to sync its directory.
-            if_found(self.path.remove_file()).and_then(|_| self.path.sync_parent())
+            self.path.remove_durably()
         } else {
             self.path.replace_atomically(encode(&state.doubts).as_bytes())
         };

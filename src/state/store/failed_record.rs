@@ -15,11 +15,25 @@ pub fn read(dir: &DiskPath) -> io::Result<Option<u64>> {
     Ok(bytes.and_then(|bytes| String::from_utf8_lossy(&bytes).parse().ok()))
 }
 
-pub fn write(dir: &DiskPath, seq: u64) -> io::Result<()> {
-    dir.join(FILE).replace_atomically(seq.to_string().as_bytes())
+/// Removes the file of a replica that is being replaced. The sync that completes the replacement
+/// makes this durable.
+pub fn discard(dir: &DiskPath) -> io::Result<()> {
+    if_found(dir.join(FILE).remove_file()).map(drop)
 }
 
-/// Removes the file before anything that follows the record can reach the replica's files.
-pub fn remove(dir: &DiskPath) -> io::Result<()> {
-    dir.join(FILE).remove_durably()
+/// A change to the file, which is repeated until it succeeds.
+#[derive(Debug, Clone, Copy)]
+pub enum FailedRecordChange {
+    Write(u64),
+    /// It must precede anything that follows the record into the replica's files.
+    Remove,
+}
+
+impl FailedRecordChange {
+    pub fn perform(self, dir: &DiskPath) -> io::Result<()> {
+        match self {
+            Self::Write(seq) => dir.join(FILE).replace_atomically(seq.to_string().as_bytes()),
+            Self::Remove => dir.join(FILE).remove_durably(),
+        }
+    }
 }

@@ -131,7 +131,7 @@ impl ShardStore {
             // They refer to records that are no longer in the log.
             remove_checkpoints_except(replica, None);
             replica.reset();
-            failed_record::remove(replica.files.dir())
+            failed_record::discard(replica.files.dir())
                 .map_err(|error| StoreError::from_io("failed to prepare a rebuild", &error))?;
         }
         Ok(())

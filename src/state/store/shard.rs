@@ -7,6 +7,7 @@ use faasm_wire::state::shards::{ShardId, StateKey};
 use super::StoreError;
 use super::checkpoint::FullCheckpointSize;
 use super::error::ReplicaFault;
+use super::failed_record::FailedRecordChange;
 use super::files::ShardFiles;
 use super::import::StoreImport;
 use super::log::{RecordPoint, ShardLogMetadata, ShardRecord};
@@ -99,6 +100,7 @@ pub struct StoredShard {
     pub needs_full_checkpoint: bool,
     /// The partially applied record.
     pub partial_record: Option<ShardRecord>,
+    pub(super) failed_record_change: Option<FailedRecordChange>,
     pub import: Option<StoreImport>,
     /// Values whose chunks are being listed for an importer, each with an expiry time.
     pub exports: Vec<(StateKey, StoredValue, u64)>,
@@ -113,6 +115,7 @@ impl StoredShard {
             full_checkpoint: FullCheckpointSize::default(),
             needs_full_checkpoint: false,
             partial_record: None,
+            failed_record_change: None,
             import: None,
             exports: Vec::new(),
         }
@@ -127,7 +130,17 @@ impl StoredShard {
         self.fault = None;
         (self.full_checkpoint, self.needs_full_checkpoint) = (FullCheckpointSize::default(), false);
         (self.partial_record, self.import) = (None, None);
+        self.failed_record_change = None;
         self.exports.clear();
+    }
+
+    /// Performs the pending change to the file that names a failed record, if there is one.
+    pub(super) fn save_failed_record(&mut self) -> std::io::Result<()> {
+        if let Some(change) = self.failed_record_change {
+            change.perform(self.files.dir())?;
+            self.failed_record_change = None;
+        }
+        Ok(())
     }
 
     /// Marks the replica as damaged if the fault is evidence of that. Returns the error to report.

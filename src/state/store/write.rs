@@ -3,9 +3,10 @@
 use faasm_wire::state::shards::ShardId;
 
 use super::error::ReplicaFault;
+use super::failed_record::FailedRecordChange;
 use super::log::{LogStep, ShardLogMetadata, ShardRecord};
 use super::shard::ShardLogState;
-use super::{ShardStore, StoreError, failed_record};
+use super::{ShardStore, StoreError};
 use crate::values::{AppliedRecord, ApplyFault, ApplyProgress};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -156,6 +157,14 @@ impl ShardStore {
         Ok(())
     }
 
+    /// Repeats the failed changes to the files that name failed records. Call this every few seconds.
+    pub fn save_failed_records(&self) {
+        for mut replica in self.shards.iter().filter_map(|replica| replica.try_lock()) {
+            // The first failure has been logged.
+            let _retried = replica.save_failed_record();
+        }
+    }
+
     fn release_committed_chunks(&self) {
         for replica in self.shards.iter().filter_map(|replica| replica.try_lock()) {
             // The chunks stay held, and the next record or checkpoint reports the error.
@@ -278,6 +287,9 @@ impl ShardStore {
     ) -> Result<RecordProgress, StoreError> {
         let mut replica = self.lock_usable(shard)?;
         let stored = &mut *replica;
+        stored.save_failed_record().map_err(|error| {
+            StoreError::from_io("failed to record that a replica is repaired", &error)
+        })?;
         if self.log.pending_hashes().count().max(stored.files.held_chunks()) >= MAX_HELD_CHUNKS {
             self.release_held_chunks()?;
             stored.files.release_held().map_err(|fault| StoreError::from_fault(shard, &fault))?;
@@ -287,10 +299,11 @@ impl ShardStore {
         let progress = match applied {
             Ok(progress) => progress,
             Err(fault @ ApplyFault::Damaged(_)) => {
-                if record.seq > stored.values.replay_through
-                    && let Err(error) = failed_record::write(stored.files.dir(), record.seq)
-                {
-                    tracing::error!(%shard, %error, "failed to record that a replica is damaged");
+                if record.seq > stored.values.replay_through {
+                    stored.failed_record_change = Some(FailedRecordChange::Write(record.seq));
+                }
+                if let Err(error) = stored.save_failed_record() {
+                    tracing::error!(%shard, %error, "failed to record that a replica is damaged; it will be retried");
                 }
                 return Err(stored.record_fault(shard, &fault));
             }
@@ -303,10 +316,11 @@ impl ShardStore {
         };
         Ok(match progress {
             ApplyProgress::Done(applied) => {
-                if stored.values.failed_record.take_if(|seq| *seq == record.seq).is_some()
-                    && let Err(error) = failed_record::remove(stored.files.dir())
-                {
-                    tracing::warn!(%shard, %error, "failed to record that a replica is repaired");
+                if stored.values.failed_record.take_if(|seq| *seq == record.seq).is_some() {
+                    stored.failed_record_change = Some(FailedRecordChange::Remove);
+                }
+                if let Err(error) = stored.save_failed_record() {
+                    tracing::warn!(%shard, %error, "failed to record that a replica is repaired; it will be retried");
                 }
                 stored.partial_record.take_if(|partial| partial.seq == record.seq);
                 batch.applied.push((record.seq, applied));

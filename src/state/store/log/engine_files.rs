@@ -20,7 +20,7 @@ use raft_engine::env::{FileSystem, Handle, Permission, WriteExt};
 use raft_engine::{Config, Engine, Error};
 
 use super::batches::LogFileName;
-use crate::store::disk::{DiskFile, DiskPath, FileCursor, OpenMode, if_found, is_zeros};
+use crate::store::disk::{DiskFile, DiskPath, FileCursor, OpenMode, is_zeros};
 
 /// The file system's block size.
 const BLOCK: u64 = 4 << 10;
@@ -204,10 +204,8 @@ impl FileSystem for LogFiles {
         let mut next_deletions = self.next_deletions.lock();
         let next = next_deletions.entry(last.is_append).or_insert(last.number);
         while *next <= last.number {
-            let file = self.dir.join(last.with_number(*next));
-            if_found(file.remove_file())?;
             // If a crash undid only an earlier deletion, that would leave a gap too.
-            file.sync_parent()?;
+            self.dir.join(last.with_number(*next)).remove_durably()?;
             *next += 1;
         }
         Ok(())

@@ -91,11 +91,15 @@ fn a_corrupt_truncated_or_missing_value_is_never_served() {
 }
 
 #[test]
-fn a_partial_write_detects_a_corrupt_chunk() {
+fn a_partial_write_detects_a_corrupt_chunk_also_after_a_restart() {
     let dir = temp_dir();
     let mut node = StoreFixture::open(dir.path());
     node.write("a", push(&[(0, &[1; 5_000])])).unwrap();
+    node.store.checkpoint(0).unwrap();
     flip(&find(&node, 'v'), 100);
+    // The first attempt to record the finding fails.
+    let obstacle = node.dir.join("values/3/failed-record.new");
+    std::fs::create_dir(&obstacle).unwrap();
     let WriteWithPayload(write, bytes) = push(&[(7, b"x")]);
     let id = node.id();
     let OpDecision::Append(body) = node.decide("a", ValueOp::Write { id, write }, &bytes.into())
@@ -105,6 +109,13 @@ fn a_partial_write_detects_a_corrupt_chunk() {
     let seq = node.log(body);
     let applied = node.store.apply(SHARD, seq, 0);
     assert_damaged(&node, applied);
+
+    std::fs::remove_dir(obstacle).unwrap();
+    node.store.save_failed_records();
+    drop(node);
+    let store = ShardStore::open(StoreFixture::options(dir.path()), 0).unwrap();
+    let node = StoreFixture::of(store, dir.path());
+    assert_damaged(&node, node.store.apply(SHARD, seq, 0));
 }
 
 /// A rebuilt replica finds stale files, and a crashed one finds files with later records.
