@@ -298,20 +298,33 @@ pub(super) fn newest_applied(
 ) -> Result<u64, ShardLoadError> {
     let mut newest = 0;
     for number in numbers(dir).map_err(|error| ShardLoadError::reading(dir, error))? {
-        let [path, _] = paths(dir, number);
-        let mut reader = match ItemReader::open(path, (number, u64::MAX)) {
-            Err(ShardLoadError::Missing(_)) => continue,
-            opened => opened?,
-        };
-        let mut offset = committed.filter(|(of, _)| *of == number).map_or(0, |(_, len)| len);
-        while let Ok((item, next)) = reader.read_at(offset) {
-            if let CheckpointItem::Done(applied, ..) = item {
-                newest = newest.max(applied);
-            }
-            offset = next;
+        let start = committed.filter(|(of, _)| *of == number).map_or(0, |(_, len)| len);
+        // Damage to one copy must not hide what the other has.
+        for path in paths(dir, number) {
+            newest = newest.max(last_applied(path, number, start)?);
         }
     }
     Ok(newest)
+}
+
+/// The last applied record in the readable items of a file that follow `offset`, or 0.
+fn last_applied(path: DiskPath, number: u64, mut offset: u64) -> Result<u64, ShardLoadError> {
+    let mut reader = match ItemReader::open(path, (number, u64::MAX)) {
+        Err(ShardLoadError::Missing(_) | ShardLoadError::Corrupt(..)) => return Ok(0),
+        opened => opened?,
+    };
+    let mut last = 0;
+    loop {
+        let (item, next) = match reader.read_at(offset) {
+            // The file ends here, or is torn or damaged.
+            Err(ShardLoadError::Corrupt(..)) => return Ok(last),
+            read => read?,
+        };
+        if let CheckpointItem::Done(applied, ..) = item {
+            last = last.max(applied);
+        }
+        offset = next;
+    }
 }
 
 /// The numbers of the checkpoint files in `dir`, in ascending order.

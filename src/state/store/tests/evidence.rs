@@ -62,6 +62,22 @@ fn a_replica_whose_directory_is_away_for_a_while_loses_nothing() {
 }
 
 #[test]
+fn a_newer_checkpoint_that_cannot_be_read_is_not_taken_for_an_empty_one() {
+    let dir = temp_dir();
+    let mut node = StoreFixture::open(dir.path());
+    node.append("a", b"first").unwrap();
+    node.store.checkpoint(0).unwrap();
+    drop(node);
+    // A directory can be opened, but not read.
+    let unreadable = dir.path().join("values/3/meta-2");
+    std::fs::create_dir(&unreadable).unwrap();
+    let store = ShardStore::open(StoreFixture::options(dir.path()), 0).unwrap();
+    assert!(matches!(store.reload(SHARD, 0), Err(StoreError::Io(_))));
+    std::fs::remove_dir(unreadable).unwrap();
+    assert_eq!(store.reload(SHARD, 0).unwrap().damage, None);
+}
+
+#[test]
 fn a_write_does_not_create_a_missing_file_anew() {
     for kind in ['v', 'b'] {
         let dir = temp_dir();
