@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use faasm_types::id::NodeId;
 use faasm_wire::protocol::PROTOCOL_0_5;
 use faasm_wire::state::repair::StoredItem;
 use faasm_wire::state::shards::ShardId;
@@ -15,7 +16,7 @@ use super::disk::CrashKind;
 use super::disk::file::PAGE;
 use super::node::{STORE_DIR, SimNode};
 use super::world::SimWorld;
-use crate::store::unreadable_records;
+use crate::store::{ReadableHashes, unreadable_records};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum DamageKind {
@@ -48,7 +49,8 @@ impl DamageKind {
 pub enum Disaster {
     /// Every node has damaged chunks and checkpoints, but each has an intact copy.
     ScatteredDamage,
-    /// Every node's log is damaged, but each needed record has an intact copy.
+    /// Every node's log is damaged, but each needed record has an intact copy. A value may fail only
+    /// if one replica loses a hash of it that another lacks.
     AllLogs,
     /// Many bits of the needed records are flipped on every node. Any item may fail, but no shard.
     AllRecords,
@@ -232,6 +234,7 @@ impl SimWorld {
         self.workload.state.lock().is_paused = false;
         let table = self.cluster.raft.state().table.clone();
         let mut losses: BTreeMap<(ShardId, u64), BTreeSet<_>> = BTreeMap::new();
+        let intact_hashes = self.readable_hashes();
         for node in self.nodes.clone() {
             let intact = node.disk.lock().tree.clone();
             let Some(path) = files_in(&node, "log").choose(&mut self.rng).cloned() else {
@@ -255,6 +258,27 @@ impl SimWorld {
                 }
             }
         }
+        let hashes = self.readable_hashes();
+        for (node, intact) in intact_hashes {
+            for (hash, key) in intact.logged {
+                let replicas = table.get(hash.0).map_or(&[][..], |entry| &entry.in_sync);
+                let lacks = |node: &NodeId| !hashes[node].covers(hash);
+                if let Some(key) = key
+                    && replicas.contains(&node)
+                    && lacks(&node)
+                    && replicas.iter().any(|other| *other != node && lacks(other))
+                {
+                    tracing::info!(%node, %key, "the damage may have destroyed a needed hash");
+                    self.may_be_lost.insert(StoredItem::Value(key));
+                }
+            }
+        }
+    }
+
+    fn readable_hashes(&self) -> BTreeMap<NodeId, ReadableHashes> {
+        let read = |node: &SimNode| ReadableHashes::read(&node.store_dir());
+        let read = |node| read(node).expect("the log should be readable");
+        self.nodes.iter().map(|node| (node.id, read(node))).collect()
     }
 
     async fn damage_all_records(&mut self) {

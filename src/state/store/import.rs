@@ -49,6 +49,8 @@ pub struct StoreImport {
     row_fragments: u64,
     /// Whether the exporter has sent chunks that records without logged hashes had overwritten.
     has_unhashed_chunks: bool,
+    /// Whether the exporter has sent chunks that do not match their hashes.
+    has_unverified_chunks: bool,
     /// Whether all data has been received.
     complete: bool,
     /// The length of the import's checkpoint, once it is written.
@@ -93,6 +95,7 @@ impl ShardStore {
         let import = import.as_mut().ok_or_else(not_started)?;
         import.values.repairs |= self.repairs();
         if let DiffPart::UnverifiedPages { hashes, .. } = &part {
+            import.has_unverified_chunks = true;
             // The commit that completes the import makes them durable.
             for hash in hashes.iter().map(|&(chunk, seq, hash)| LoggedHash { seq, chunk, hash }) {
                 self.log.pending_hashes().add(shard, hash);
@@ -116,9 +119,8 @@ impl ShardStore {
         let _guard = self.checkpoints.lock();
         let mut failed = Vec::new();
         for shard in shards {
-            let written = write_import(&mut self.shard(*shard)?.lock());
-            if let Err(fault) = written {
-                failed.push((*shard, StoreError::from_fault(*shard, &fault)));
+            if let Err(error) = self.write_import(*shard) {
+                failed.push((*shard, error));
             }
         }
         self.sync_values()?;
@@ -152,22 +154,30 @@ impl ShardStore {
         }
         Ok(failed)
     }
-}
 
-/// Writes the checkpoint of a complete import.
-fn write_import(replica: &mut StoredShard) -> Result<(), ApplyFault> {
-    let dir = replica.files.dir().clone();
-    let StoredShard { import, files, .. } = replica;
-    let Some(import) = import.as_mut().filter(|import| import.complete) else { return Ok(()) };
-    files.flush()?;
-    (import.values.epoch, import.values.applied) = import.base;
-    if import.has_unhashed_chunks {
-        import.values.unhashed_through = import.values.replay_through;
+    /// Writes the checkpoint of a complete import.
+    fn write_import(&self, shard: ShardId) -> Result<(), StoreError> {
+        let failed = |fault| StoreError::from_fault(shard, &fault);
+        let replica = self.shard(shard)?;
+        let unverified_base = (replica.lock().import.as_ref())
+            .and_then(|import| import.has_unverified_chunks.then_some(import.base.1));
+        let hashes =
+            unverified_base.map(|base| self.quarantined_hashes(shard, base)).transpose()?;
+        let StoredShard { import, files, .. } = &mut *replica.lock();
+        let Some(import) = import.as_mut().filter(|import| import.complete) else { return Ok(()) };
+        files.flush().map_err(failed)?;
+        (import.values.epoch, import.values.applied) = import.base;
+        if import.has_unhashed_chunks {
+            import.values.unhashed_through = import.values.replay_through;
+        }
+        if let Some(hashes) = hashes {
+            self.add_own_hashes(shard, &hashes, &mut import.values)?;
+        }
+        let written = checkpoint_file::write(files.dir(), (1, 0), &mut import.values, true);
+        let written = written.map_err(|error| io_fault("failed to write a checkpoint", &error));
+        import.checkpoint_len = Some(written.map_err(failed)?);
+        Ok(())
     }
-    let written = checkpoint_file::write(&dir, (1, 0), &mut import.values, true);
-    let written = written.map_err(|error| io_fault("failed to write a checkpoint", &error))?;
-    import.checkpoint_len = Some(written);
-    Ok(())
 }
 
 impl StoreImport {

@@ -143,8 +143,7 @@ pub(super) fn prepare_replay(
         values.unhashed_through = values.replay_through;
     }
     values.logged_hashes = log.logged_hashes(shard, values.applied)?;
-    let last = log.span(shard).map_or(0, |(_, last)| last);
-    values.last_hashed = values.logged_hashes.last().map_or(0, |hash| hash.seq.min(last));
+    values.keep_hashes_until_replayed();
     Ok(())
 }
 

@@ -43,6 +43,7 @@ mod failed_record;
 mod files;
 mod held_chunks;
 mod import;
+mod import_hashes;
 mod load;
 mod local_read;
 mod log;
@@ -77,6 +78,8 @@ pub use checkpoint::{CheckpointRun, CheckpointStep, CheckpointSummary, Compacted
 pub use diff::UnreplayedData;
 use disk::{DiskFile, DiskPath};
 pub use error::StoreError;
+#[cfg(test)]
+pub use log::test_access::ReadableHashes;
 pub use log::{CheckedRecord, LogFileSizes, RecordPoint, SUMMARY_FILE, ShardRecord};
 pub use quarantine::QuarantineRelease;
 pub use removal::{DeletionProof, OldReplica};

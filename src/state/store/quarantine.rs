@@ -23,7 +23,7 @@ const COPY_BATCH_BYTES: usize = 16 << 20;
 #[derive(Debug, Clone)]
 pub(super) struct QuarantineEntry {
     number: u64,
-    is_kept: bool,
+    pub is_kept: bool,
     pub dir: DiskPath,
 }
 
@@ -228,6 +228,10 @@ fn copy_records(from: &ShardLog, to: &ShardLog, shard: ShardId) -> Result<(), St
     let metadata = from.metadata(shard).ok().flatten();
     let mut steps = Vec::from_iter(metadata.iter().map(|it| LogStep::Metadata(shard, it)));
     let (mut next, last) = from.span(shard).unwrap_or((1, 0));
+    // A salvage needs them to verify the chunks that these records have overwritten.
+    for hash in from.logged_hashes(shard, next.saturating_sub(1))? {
+        to.pending_hashes().add(shard, hash);
+    }
     loop {
         let records = match from.read(shard, next, last + 1, COPY_BATCH_BYTES) {
             // Smaller reads find the records before the damage.

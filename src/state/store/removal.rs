@@ -119,6 +119,7 @@ impl ShardStore {
         }
         self.move_to_quarantine(&mut damaged, false)?;
         self.move_to_quarantine(&mut diverged, true)?;
+        self.remove_hashes(&diverged.iter().map(|(shard, _)| *shard).collect::<Vec<_>>())?;
         self.reset_logs(&resets)?;
         for (shard, replica) in &mut replicas {
             if self.repairs()

@@ -121,6 +121,13 @@ impl ShardValues {
         (used + unapplied, staged + unapplied_staged)
     }
 
+    /// Keeps checkpoints from removing `logged_hashes` from the log before the replay has used them.
+    pub fn keep_hashes_until_replayed(&mut self) {
+        // Later records log their hashes anew, and a damaged hash can name any record.
+        self.logged_hashes.retain(|hash| hash.seq <= self.replay_through);
+        self.last_hashed = self.logged_hashes.last().map_or(0, |hash| hash.seq);
+    }
+
     /// Whether all records after the last applied one log their hashes.
     pub fn is_guarded(&self) -> bool {
         self.repairs && self.applied >= self.unhashed_through

@@ -20,6 +20,8 @@ mod layout;
 pub mod salvage;
 mod steps;
 mod summary;
+#[cfg(test)]
+pub mod test_access;
 mod trailer;
 
 use std::collections::BTreeSet;

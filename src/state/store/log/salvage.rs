@@ -28,11 +28,11 @@ const BATCH_BYTES: usize = 4 << 20;
 
 /// The contents of the new log.
 pub struct SalvagedLog {
-    summary: LogSummary,
-    records: BTreeMap<(ShardId, u64), ShardRecord>,
+    pub(super) summary: LogSummary,
+    pub(super) records: BTreeMap<(ShardId, u64), ShardRecord>,
     /// The needed records whose payloads are partly damaged.
     remains: BTreeMap<(ShardId, u64), CheckedRecord>,
-    hashes: BTreeMap<ShardId, Vec<Entry>>,
+    pub(super) hashes: BTreeMap<ShardId, Vec<Entry>>,
 }
 
 impl SalvagedLog {

@@ -33,7 +33,7 @@ pub fn catch_up(from: &StoreFixture, to: &ShardStore) {
 }
 
 /// Copies and applies the records that `to` lacks.
-fn follow(from: &StoreFixture, to: &ShardStore) {
+pub fn follow(from: &StoreFixture, to: &ShardStore) {
     loop {
         let last = to.shard_status(SHARD).unwrap().last;
         let records = from.store.read_log(SHARD, last + 1, 1 << 20).unwrap();

@@ -10,11 +10,14 @@ use faasm_wire::state::CHUNK;
 use faasm_wire::state::repair::StoredParts;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::rebuild::catch_up;
+use super::faults::try_read;
+use super::rebuild::{catch_up, follow};
 use super::rows::row;
 use super::support::*;
 use super::*;
 use crate::store::disk::DiskPath;
+use crate::store::error::ReplicaFault;
+use crate::store::log::{LogStep, ShardLog};
 use crate::store::offline::OfflineStore;
 
 fn open_upgraded(dir: &Path) -> StoreFixture {
@@ -62,6 +65,82 @@ fn a_replica_supplies_its_payloads_until_its_rebuild_is_complete() {
         assert_eq!(copy, &b"input"[..], "{old:?}");
         catch_up(&source, &node.store);
         assert!(!node.dir.join("values/3/old-rows").exists());
+    }
+}
+
+/// Rebuilds a replica from a restarted source that has lost the hash of an overwrite, which is the
+/// second record after its checkpoint. Returns the source and the replica, which has no records yet.
+fn rebuild_without_hash(
+    dirs: &[tempfile::TempDir; 2],
+    old: OldReplica,
+    is_in_checkpoint: bool,
+) -> (StoreFixture, StoreFixture) {
+    let [source, node] = dirs.each_ref().map(|dir| {
+        let mut node = open_upgraded(dir.path());
+        node.write("a", push(&[(0, b"value")])).unwrap();
+        node.store.checkpoint(0).unwrap();
+        node.write("b", push(&[(0, b"other")])).unwrap();
+        node.write("a", push(&[(1, b"A")])).unwrap();
+        node.store.release_held_chunks().unwrap();
+        node.store.shard(SHARD).unwrap().lock().files.flush().unwrap();
+        node
+    });
+    source.store.log.commit(&[LogStep::CleanHashes(SHARD)]).unwrap();
+    drop(source);
+    let store = ShardStore::open(StoreFixture::options(dirs[0].path()), 0).unwrap();
+    let source = StoreFixture::of(store, dirs[0].path());
+    if is_in_checkpoint {
+        node.store.checkpoint(0).unwrap();
+    }
+    let damage = ReplicaFault::Damaged("its log has lost a record".into());
+    node.store.shard(SHARD).unwrap().lock().fault = Some(damage);
+
+    node.store.prepare_imports(&[(SHARD, old)]).unwrap();
+    let base = (source.epoch, source.last() - 2);
+    let mut next = Some(node.store.import_begin(SHARD, base).unwrap());
+    while let Some(request) = next {
+        let part = source.store.export(SHARD, &request, UnreplayedData::Send, 0).unwrap();
+        next = node.store.import(SHARD, &part).unwrap();
+    }
+    assert_eq!(node.store.import_finish(&[SHARD]).unwrap(), []);
+    (source, node)
+}
+
+#[test]
+fn a_rebuilt_replica_verifies_a_chunk_whose_hash_only_it_has_kept() {
+    for (is_in_checkpoint, restarts) in [(false, false), (false, true), (true, false), (true, true)]
+    {
+        let dirs = [temp_dir(), temp_dir()];
+        let (source, mut node) =
+            rebuild_without_hash(&dirs, OldReplica::Outdated, is_in_checkpoint);
+        if restarts {
+            // A checkpoint before the overwrite must keep its hash.
+            node = node.restart();
+            let first = source.store.read_log(SHARD, node.last() + 1, 0).unwrap();
+            assert_eq!(first.len(), 1);
+            node.store.write(&[LogWrite::Append(SHARD, first)]).unwrap();
+            node.store.apply(SHARD, node.last(), 0).unwrap();
+            node.store.checkpoint(0).unwrap();
+            node = node.restart();
+        }
+        follow(&source, &node.store);
+        assert_eq!(node.bytes("a"), b"vAlue", "{is_in_checkpoint}, {restarts}");
+    }
+}
+
+#[test]
+fn the_hashes_of_a_replica_that_has_diverged_verify_nothing() {
+    for is_in_checkpoint in [false, true] {
+        let dirs = [temp_dir(), temp_dir()];
+        let (source, mut node) =
+            rebuild_without_hash(&dirs, OldReplica::Diverged, is_in_checkpoint);
+        follow(&source, &node.store);
+        let read = try_read(&mut node, "a");
+        assert!(matches!(read, Err(StoreError::Corrupt { .. })), "{is_in_checkpoint}: {read:?}");
+
+        let kept = node.store.quarantine.entries_of(SHARD).unwrap()[0].dir.join(LOG_DIR);
+        let kept = ShardLog::open(&kept, &node.store.log.options_for_copy()).unwrap();
+        assert_eq!(kept.logged_hashes(SHARD, 0).unwrap().len(), usize::from(!is_in_checkpoint));
     }
 }
 
