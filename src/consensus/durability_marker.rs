@@ -44,8 +44,6 @@ impl DurabilityMarker {
 
 pub struct DurabilityMarkerFile {
     file: Arc<dyn FileExt + Send + Sync>,
-    /// Whether the last write has failed.
-    has_failed: bool,
 }
 
 impl DurabilityMarkerFile {
@@ -62,19 +60,13 @@ impl DurabilityMarkerFile {
         file: Arc<dyn FileExt + Send + Sync>,
     ) -> std::io::Result<(Self, Option<DurabilityMarker>)> {
         let marker = read_from(&*file)?;
-        Ok((Self { file, has_failed: false }, marker))
+        Ok((Self { file }, marker))
     }
 
-    /// Overwrites the marker. The log works without a marker, so the first of consecutive failures
-    /// is logged, and the marker lags until a write succeeds.
-    pub fn write(&mut self, marker: &DurabilityMarker) {
-        let result = self.file.write_all_at(&encode(marker), 0);
-        if let Err(error) = &result
-            && !self.has_failed
-        {
-            tracing::warn!(%error, "failed to record the length of a log; truncation may go undetected");
-        }
-        self.has_failed = result.is_err();
+    /// Overwrites the marker. If this fails, later damage to the last writes would look like a torn
+    /// write, so they must not be acknowledged.
+    pub fn write(&self, marker: &DurabilityMarker) -> std::io::Result<()> {
+        self.file.write_all_at(&encode(marker), 0)
     }
 }
 
@@ -120,10 +112,10 @@ mod tests {
     fn a_marker_round_trips_and_a_corrupt_one_is_ignored() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("confirmed");
-        let (mut file, none) = DurabilityMarkerFile::open(&path).unwrap();
+        let (file, none) = DurabilityMarkerFile::open(&path).unwrap();
         assert_eq!(none, None);
-        file.write(&DurabilityMarker::default());
-        file.write(&MARKER);
+        file.write(&DurabilityMarker::default()).unwrap();
+        file.write(&MARKER).unwrap();
         assert_eq!(DurabilityMarkerFile::open(&path).unwrap().1, Some(MARKER));
         let good = std::fs::read(&path).unwrap();
         for at in 0..good.len() {
@@ -154,10 +146,10 @@ mod tests {
     #[test]
     fn a_marker_is_written_again_after_a_failure() {
         let file = Arc::new(BrieflyFullFile(tempfile::tempfile().unwrap(), std::sync::Once::new()));
-        let (mut marker_file, _) = DurabilityMarkerFile::new(file.clone()).unwrap();
-        marker_file.write(&MARKER);
+        let (marker_file, _) = DurabilityMarkerFile::new(file.clone()).unwrap();
+        marker_file.write(&MARKER).unwrap_err();
         assert_eq!(read_from(&*file).unwrap(), None);
-        marker_file.write(&MARKER);
+        marker_file.write(&MARKER).unwrap();
         assert_eq!(read_from(&*file).unwrap(), Some(MARKER));
     }
 

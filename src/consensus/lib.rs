@@ -82,6 +82,7 @@ use faasm_wire::consensus::members::KeyHash;
 
 pub use self::raft::engine_files::unless_panicking;
 pub use self::raft::engine_header::UnalignedLogReader;
+pub use self::raft::engine_panic::{ENGINE_PANICKED, catch_open_panic};
 pub use error::{ConsensusStartError, ProposeError};
 pub use handle::Consensus;
 pub use history::is_pinned_by_actors;

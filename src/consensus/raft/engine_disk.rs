@@ -16,7 +16,7 @@ use super::engine_layout::{
     KEY_WITNESSED, KEY_WRITES, LOG, LogEntries, MARKER_FILE, NEW_LOG, OLD_LOG, engine_error,
     open_engine, open_error,
 };
-use super::engine_reader::{EngineReader, inspect};
+use super::engine_reader::{EngineReader, inspect, log_files};
 use super::log::{DiskError, DiskWrite, LoadedLog, LogPosition};
 use super::snapshot_file;
 use crate::durability_marker::{DurabilityMarker, DurabilityMarkerFile};
@@ -41,8 +41,14 @@ impl EngineDisk {
             .map_err(|e| DiskError::from_io("creating the log directory", &e))?;
         finish_rewrite(dir).map_err(|e| DiskError::from_io("replacing the log", &e))?;
         let engine = open_writable(&dir.join(LOG))?;
+        // A process may have been killed just after it had created the file that receives the
+        // writes, or its directory.
+        for directory in [&dir.join(LOG), dir] {
+            sync_path(directory)
+                .map_err(|error| DiskError::from_io("syncing the log directory", &error))?;
+        }
         let stored = EngineReader { engine: &engine, dir }.load()?;
-        let (marker_file, _) = DurabilityMarkerFile::open(&dir.join(MARKER_FILE))
+        let (marker_file, recorded) = DurabilityMarkerFile::open(&dir.join(MARKER_FILE))
             .map_err(|error| DiskError::from_io("opening the durability marker", &error))?;
         let is_new = stored.is_none();
         let (loaded, marker) = stored.unwrap_or_else(|| {
@@ -62,6 +68,13 @@ impl EngineDisk {
         }
         if !batch.is_empty() {
             disk.commit(&mut batch, true)?;
+        } else if recorded.is_some_and(|recorded| recorded != marker) {
+            // The last process did not sync or record these writes, which can be acknowledged now.
+            // The engine's `sync` writes an empty batch, which has no effect.
+            log_files(&dir.join(LOG))
+                .and_then(|files| files.iter().try_for_each(|file| sync_path(file)))
+                .map_err(|error| DiskError::from_io("syncing the log", &error))?;
+            disk.write_marker()?;
         }
         snapshot_file::remove_others(dir, loaded.snapshot.as_ref().map(|(at, _)| *at));
         Ok((disk, loaded))
@@ -87,10 +100,12 @@ impl EngineDisk {
         written
             .map_err(|_| DiskError::io("syncing the log", "raft-engine panicked; see stderr"))?
             .map_err(|error| engine_error("writing the log", error))?;
-        if sync {
-            self.marker_file.write(&self.marker);
-        }
-        Ok(())
+        if sync { self.write_marker() } else { Ok(()) }
+    }
+
+    fn write_marker(&self) -> Result<(), DiskError> {
+        let written = self.marker_file.write(&self.marker);
+        written.map_err(|error| DiskError::from_io("writing the durability marker", &error))
     }
 
     fn reset(&mut self, hard_state: &HardState, snapshot: LogPosition) -> Result<(), DiskError> {
@@ -150,7 +165,7 @@ impl EngineDisk {
         // The tails were never acknowledged, and may contain what is to be erased.
         remove_directory(&self.dir.join(TAILS_DIR)).map_err(io_failed)?;
         open_writable(&copy)?.write(&mut batch, true).map_err(failed)?;
-        std::fs::File::open(&self.dir).and_then(|dir| dir.sync_all()).map_err(io_failed)?;
+        sync_path(&self.dir).map_err(io_failed)?;
         std::fs::rename(&path, self.dir.join(OLD_LOG)).map_err(io_failed)?;
         std::fs::rename(&copy, &path).map_err(io_failed)?;
         self.engine = open_writable(&path)?;
@@ -201,6 +216,10 @@ fn open_writable(path: &Path) -> Result<Engine<TailSavingFiles>, DiskError> {
     open_engine(path, TailSavingFiles).map_err(|error| open_error(path, error))
 }
 
+fn sync_path(path: &Path) -> std::io::Result<()> {
+    std::fs::File::open(path)?.sync_all()
+}
+
 fn remove_directory(path: &Path) -> std::io::Result<()> {
     match std::fs::remove_dir_all(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
@@ -216,7 +235,7 @@ fn finish_rewrite(dir: &Path) -> std::io::Result<()> {
     if !dir.join(LOG).try_exists()? {
         std::fs::rename(dir.join(NEW_LOG), dir.join(LOG))?;
     }
-    std::fs::File::open(dir)?.sync_all()?;
+    sync_path(dir)?;
     std::fs::remove_dir_all(dir.join(OLD_LOG))
 }
 

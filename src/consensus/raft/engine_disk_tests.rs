@@ -3,6 +3,7 @@ use std::fs;
 use raft::eraftpb::{Entry, EntryType};
 
 use super::*;
+use crate::durability_marker::read_marker;
 use crate::machine::StateMachine;
 
 fn entry(index: u64, term: u64) -> Entry {
@@ -196,6 +197,45 @@ fn a_damaged_alignment_in_the_header_of_a_file_is_ignored() {
     fs::write(log_file(dir.path()), &bytes).unwrap();
     assert_eq!(inspect(dir.path()).unwrap().0.entries, entries(1..=3, 1));
     assert_eq!(open(dir.path()).1.entries, entries(1..=3, 1));
+}
+
+#[test]
+fn a_flipped_bit_in_the_compression_type_of_a_batch_is_reported() {
+    // The engine compresses only the longer entry.
+    for len in [10, 100_000] {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut disk, _) = open(dir.path());
+        let compression_type = written(dir.path()) as usize + 7;
+        append(&mut disk, &hard(1, 1), &[Entry { data: vec![7; len].into(), ..entry(1, 1) }]);
+        drop(disk);
+        let intact = fs::read(log_file(dir.path())).unwrap();
+        assert_eq!(intact[compression_type], u8::from(len > 10));
+        for bit in 0..8 {
+            let mut bytes = intact.clone();
+            bytes[compression_type] ^= 1 << bit;
+            fs::write(log_file(dir.path()), &bytes).unwrap();
+            // The engine caches the last block that a thread has read.
+            let error = std::thread::scope(|it| it.spawn(|| open_error_of(dir.path())).join());
+            let error = error.expect("opening the log should not panic");
+            assert!(matches!(error, DiskError::Corrupt { .. }), "bit {bit}, {len} bytes: {error}");
+        }
+    }
+}
+
+#[test]
+fn a_write_that_the_marker_cannot_record_is_not_acknowledged() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut disk, _) = open(dir.path());
+    let read_only = fs::File::open(dir.path().join(MARKER_FILE)).unwrap();
+    disk.marker_file = DurabilityMarkerFile::new(std::sync::Arc::new(read_only)).unwrap().0;
+    let error = disk.perform_write(&DiskWrite::Witness(BTreeMap::new()), true).unwrap_err();
+    assert!(matches!(error, DiskError::Io { .. }), "{error}");
+
+    // The next process can acknowledge the write, so it has to record it.
+    let unrecorded = disk.marker;
+    drop(disk);
+    open(dir.path());
+    assert_eq!(read_marker(&dir.path().join(MARKER_FILE)).unwrap(), Some(unrecorded));
 }
 
 #[test]

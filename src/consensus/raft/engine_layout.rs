@@ -8,6 +8,7 @@ use raft::eraftpb::Entry;
 use raft_engine::env::FileSystem;
 use raft_engine::{Config, Engine, MessageExt, ReadableSize};
 
+use super::engine_panic::catch_open_panic;
 use super::log::DiskError;
 
 /// The only group in the engine.
@@ -54,7 +55,7 @@ pub fn open_engine<F: FileSystem>(path: &Path, files: F) -> raft_engine::Result<
         enable_log_recycle: false,
         ..Config::default()
     };
-    Engine::open_with_file_system(config, Arc::new(files))
+    catch_open_panic(path, || Engine::open_with_file_system(config, Arc::new(files)))
 }
 
 pub fn engine_error(what: &str, error: raft_engine::Error) -> DiskError {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
 use faasm_types::id::NodeId;
@@ -16,6 +17,7 @@ use super::engine_layout::{
     FORMAT, GROUP, KEY_BASE, KEY_FORMAT, KEY_HARD_STATE, KEY_LOG_ID, KEY_SNAPSHOT, KEY_WITNESSED,
     KEY_WRITES, LOG, LogEntries, MARKER_FILE, NEW_LOG, OLD_LOG, open_engine, open_error,
 };
+use super::engine_panic::ENGINE_PANICKED;
 use super::log::{DiskError, LoadedLog, LogPosition};
 use super::snapshot_file;
 use crate::durability_marker::{DurabilityMarker, read_marker};
@@ -92,7 +94,7 @@ fn current_log(dir: &Path) -> io::Result<PathBuf> {
 }
 
 /// The absolute paths of the files that hold records.
-fn log_files(log: &Path) -> io::Result<Vec<PathBuf>> {
+pub fn log_files(log: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = match fs::read_dir(std::path::absolute(log)?) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
@@ -200,8 +202,13 @@ impl<F: FileSystem> EngineReader<'_, F> {
             && last > base
         {
             let first = first.max(base + 1);
-            self.engine
-                .fetch_entries_to::<LogEntries>(GROUP, first, last + 1, None, &mut entries)
+            let end = last + 1;
+            let fetch = || {
+                self.engine.fetch_entries_to::<LogEntries>(GROUP, first, end, None, &mut entries)
+            };
+            // No checksum covers the byte that says whether entries are compressed.
+            catch_unwind(AssertUnwindSafe(fetch))
+                .map_err(|_| self.corrupt(ENGINE_PANICKED))?
                 .map_err(|error| match error {
                     raft_engine::Error::Io(error) => DiskError::from_io("reading the log", &error),
                     damage => self.corrupt(&damage.to_string()),

@@ -21,7 +21,7 @@
 //! | `message_checks`, `term_checks` | which peer messages reach raft-rs |
 //! | `log`, `writer` | the in-memory log, and messages that wait for durability |
 //! | `engine_disk`, `disk_thread`, `snapshot_file` | storage of the log and snapshots |
-//! | `engine_reader`, `engine_files`, `engine_header`, `engine_layout` | verification of a log before it is changed |
+//! | `engine_reader`, `engine_files`, `engine_header`, `engine_layout`, `engine_panic` | verification of a log before it is changed |
 //! | `proposals`, `proposal_results`, `dedup` | retransmission and deduplication of proposals |
 //! | `reads` | linearizable reads |
 //! | `group_config`, `group_changes` | the voter configuration and leadership transfer |
@@ -35,6 +35,7 @@ pub(super) mod engine_disk;
 pub(super) mod engine_files;
 pub(super) mod engine_header;
 mod engine_layout;
+pub(super) mod engine_panic;
 pub(super) mod engine_reader;
 pub(super) mod fatal_error;
 pub(super) mod frames;

@@ -2,15 +2,14 @@
 
 use std::io;
 
-use faasm_consensus::durability_marker::{DurabilityMarker, DurabilityMarkerFile};
 use faasm_wire::state::shards::SHARDS;
 
 use super::batches::{Batch, BatchItem, LogFileContents, LogFileName};
 use super::layout::{KEY_COMMITS, KEY_LOG_ID, KEY_METADATA, KEY_SUMMARY, shard_of};
+use super::marker::confirmed_commit;
 use super::summary::{self, LogSummary, ShardLogSummary};
-use super::{CONFIRMED_FILE, open_marker};
 use crate::store::LOG_DIR;
-use crate::store::disk::{DiskPath, OpenMode, if_found, is_medium_error};
+use crate::store::disk::{DiskPath, if_found};
 
 pub enum LogCondition {
     /// The engine will find every durable commit. At most the last write is torn.
@@ -72,27 +71,6 @@ pub fn inspect(dir: &DiskPath) -> io::Result<LogCondition> {
         inspection.add_queue(&log, queue)?;
     }
     Ok(inspection.into_condition(files))
-}
-
-fn confirmed_commit(dir: &DiskPath) -> io::Result<u64> {
-    let Some(file) = if_found(dir.join(CONFIRMED_FILE).open(OpenMode::Read))? else { return Ok(0) };
-    match DurabilityMarkerFile::new(file) {
-        Err(error) if is_medium_error(&error) => Ok(0),
-        read => Ok(read?.1.map_or(0, |marker| marker.writes)),
-    }
-}
-
-/// Raises the marker of the store in `dir`, so that the log is known to be truncated once it is.
-pub fn confirm_commit(dir: &DiskPath, commit: u64) -> io::Result<()> {
-    let file = dir.join(CONFIRMED_FILE).open(OpenMode::Create)?;
-    let (mut marker, _) = open_marker(file.clone())?;
-    marker.write(&DurabilityMarker { writes: commit, ..DurabilityMarker::default() });
-    file.sync_all()?;
-    if confirmed_commit(dir)? == commit {
-        Ok(())
-    } else {
-        Err(io::Error::other("failed to record that the log is damaged"))
-    }
 }
 
 impl LogInspection {
@@ -243,27 +221,5 @@ impl FoundShard {
         found.and_then(Result::ok).as_ref() == Some(metadata)
             && first <= base + 1
             && metadata.last(last) == expected.last
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use rand::SeedableRng;
-    use rand::rngs::StdRng;
-
-    use super::*;
-    use crate::sim::disk::SimDisk;
-
-    #[test]
-    fn a_marker_that_the_disk_cannot_read_can_be_raised() {
-        let root = tempfile::tempdir().unwrap();
-        let disk = SimDisk::new(root.path().to_owned(), StdRng::seed_from_u64(1));
-        let dir = DiskPath::new(disk.clone(), root.path().join("state"));
-        dir.ensure_dir().unwrap();
-        confirm_commit(&dir, 5).unwrap();
-        disk.lock().tree.files.values_mut().for_each(|file| file.make_unreadable(0));
-        assert_eq!(confirmed_commit(&dir).unwrap(), 0);
-        confirm_commit(&dir, 7).unwrap();
-        assert_eq!(confirmed_commit(&dir).unwrap(), 7);
     }
 }

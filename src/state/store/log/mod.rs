@@ -12,11 +12,13 @@
 //! (`salvage`, `trailer`).
 
 mod batches;
+mod commit_state;
 pub mod copy;
 pub mod engine_files;
 pub mod hashes;
 pub mod inspection;
 mod layout;
+pub mod marker;
 pub mod salvage;
 mod steps;
 mod summary;
@@ -27,11 +29,10 @@ mod trailer;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use faasm_consensus::durability_marker::{DurabilityMarker, DurabilityMarkerFile};
+use faasm_consensus::{ENGINE_PANICKED, catch_open_panic};
 use faasm_types::id::CallId;
 use faasm_wire::MalformedMessage;
 use faasm_wire::protocol::{ClusterVersion, PROTOCOL_0_5};
@@ -40,6 +41,8 @@ use parking_lot::Mutex;
 use raft::eraftpb::Entry;
 use raft_engine::{Config, LogBatch, ReadableSize, RecoveryMode};
 
+use self::batches::LogFileName;
+use self::commit_state::{CommitState, RECORDING_FAILED};
 use self::engine_files::{LogEngine, TailHandler};
 use self::hashes::PendingHashes;
 use self::layout::{
@@ -47,13 +50,15 @@ use self::layout::{
     remains_of, to_entry, to_record,
 };
 pub use self::layout::{RecordPoint, ShardLogMetadata, ShardRecord};
+pub use self::marker::CONFIRMED_FILE;
+use self::marker::CommitMarker;
 pub use self::steps::LogStep;
 use self::steps::{add_step, add_summary, advance, summarize};
 pub use self::summary::SUMMARY_FILE;
 use self::summary::{LogSummary, SummaryFile};
 pub use self::trailer::CheckedRecord;
 use super::StoreError;
-use super::disk::{DiskFile, DiskPath, OpenMode, is_medium_error};
+use super::disk::{DiskPath, OpenMode, is_medium_error};
 use crate::values::LoggedHash;
 
 /// With more threads, the order of the reads would not be deterministic.
@@ -64,11 +69,8 @@ const MAX_READ_RECORDS: u64 = 4_096;
 const READ_BYTES: usize = 1 << 20;
 
 const KEY_FORMAT: &[u8] = b"format";
-/// The file beside the log directory that holds the number of the last durable commit.
-pub const CONFIRMED_FILE: &str = "confirmed";
 /// The format version of the engine's keys and values.
 const FORMAT: u8 = 1;
-const ENGINE_PANICKED: &str = "the storage engine panicked; see stderr for details";
 
 #[derive(Debug, Clone, Copy)]
 pub struct LogFileSizes {
@@ -98,16 +100,6 @@ pub struct LogOptions {
     pub new_id: Option<u64>,
 }
 
-/// What the commits update, in their order.
-struct CommitState {
-    /// The buffer of the last commit, for reuse.
-    batch: LogBatch,
-    /// Includes the last durable commit.
-    summary: LogSummary,
-    marker: DurabilityMarkerFile,
-    summary_file: SummaryFile,
-}
-
 pub struct ShardLog {
     engine: LogEngine,
     sizes: LogFileSizes,
@@ -126,10 +118,9 @@ impl ShardLog {
     /// Opens or creates the log.
     pub fn open(dir: &DiskPath, options: &LogOptions) -> Result<Self, raft_engine::Error> {
         let engine = open_engine(dir, options)?;
-        let marker = dir.parent().join(CONFIRMED_FILE).open(OpenMode::Create)?;
-        let (marker, confirmed) = open_marker(marker)?;
-        let confirmed = confirmed.map_or(0, |confirmed| confirmed.writes);
-        let confirmed = confirmed.max(summary::read(&dir.parent())?.commit);
+        let (marker, confirmed) = CommitMarker::open(&dir.parent())?;
+        let summarized = summary::read(&dir.parent())?.commit;
+        let confirmed = confirmed.max(summarized);
         match engine.get(NODE_REGION, KEY_FORMAT) {
             Some(format) if format == [FORMAT] => {}
             Some(other) => {
@@ -172,8 +163,13 @@ impl ShardLog {
             commit: commits.max(confirmed),
             shards: (0..SHARDS).map(|shard| summarize(&engine, ShardId(shard))).collect(),
         };
-        let summary_file = SummaryFile::new(&dir.parent());
-        let state = CommitState { batch: LogBatch::default(), summary, marker, summary_file };
+        let summary_file = SummaryFile::new(&dir.parent(), summarized > 0 && log_id.is_some());
+        let mut state = CommitState { batch: LogBatch::default(), summary, marker, summary_file };
+        // A process may have ended before it recorded its last commit, which can be acknowledged now.
+        if commits > confirmed && state.has_space_to_record() {
+            sync_files(dir)?;
+            state.record_commit(log_id.is_some())?;
+        }
         Ok(Self {
             engine,
             sizes: options.sizes,
@@ -216,6 +212,7 @@ impl ShardLog {
         let mut repeated = self.repeated_compactions.lock();
         let compactions = repeated.iter().map(|(shard, below)| LogStep::Compact(*shard, *below));
         let state = &mut *self.commits.lock();
+        state.reserve_space_to_record()?;
         // Reuse the last commit's buffer. It is put back only on success.
         let mut batch = std::mem::take(&mut state.batch);
         let invalid = |error: raft_engine::Error| StoreError::InvalidRequest(error.to_string());
@@ -236,7 +233,10 @@ impl ShardLog {
                 if advance(&mut state.summary, steps) {
                     state.summary_file.invalidate();
                 }
-                self.record_commit(state);
+                // Damage to a commit that is not recorded would look like a torn write.
+                state
+                    .record_commit(self.has_summary())
+                    .map_err(|error| self.fail(&format!("{RECORDING_FAILED}: {error}")))?;
                 self.hashes.mark_durable(hashes);
                 repeated.clear();
                 state.batch = batch;
@@ -254,23 +254,17 @@ impl ShardLog {
         Err(self.fail(&reason))
     }
 
-    /// Writes the files that say what is durable.
-    fn record_commit(&self, state: &mut CommitState) {
-        let writes = state.summary.commit;
-        state.marker.write(&DurabilityMarker { writes, ..DurabilityMarker::default() });
-        if self.has_summary() {
-            state.summary_file.update(&state.summary);
-        }
-    }
-
     /// Writes the marker and the summary again, in case they are damaged.
-    pub fn rewrite_summary(&self) {
+    pub fn rewrite_summary(&self) -> Result<(), StoreError> {
         let state = &mut *self.commits.lock();
         // Before its first commit, a log may yet be replaced by the one that it stands in for.
         if self.engine.get(NODE_REGION, KEY_LOG_ID).is_some() && !self.has_failed() {
             state.summary_file.invalidate();
-            self.record_commit(state);
+            state
+                .record_commit(self.has_summary())
+                .map_err(|error| StoreError::from_io(RECORDING_FAILED, &error))?;
         }
+        Ok(())
     }
 
     /// Adds the pending hashes to a batch, and returns their number.
@@ -453,17 +447,12 @@ impl ShardLog {
     }
 }
 
-/// Empties a marker that the disk cannot read, so that it can be written again.
-fn open_marker(
-    file: DiskFile,
-) -> std::io::Result<(DurabilityMarkerFile, Option<DurabilityMarker>)> {
-    match DurabilityMarkerFile::new(file.clone()) {
-        Err(error) if is_medium_error(&error) => {
-            file.set_len(0)?;
-            DurabilityMarkerFile::new(file)
-        }
-        read => read,
+/// Syncs the files of a log. The engine's `sync` writes an empty batch, which has no effect.
+fn sync_files(dir: &DiskPath) -> std::io::Result<()> {
+    for name in dir.list()?.iter().filter(|name| LogFileName::parse(name).is_some()) {
+        dir.join(name).open(OpenMode::Read)?.sync_all()?;
     }
+    Ok(())
 }
 
 fn open_engine(dir: &DiskPath, options: &LogOptions) -> raft_engine::Result<LogEngine> {
@@ -482,20 +471,5 @@ fn open_engine(dir: &DiskPath, options: &LogOptions) -> raft_engine::Result<LogE
         ..Config::default()
     };
     let open = || engine_files::open(dir, config, options.on_tail.clone());
-    catch_unwind(AssertUnwindSafe(open)).map_err(|_| cause_of_panic(dir.as_path()))?
-}
-
-/// The engine panics on some kinds of corruption, but also if it cannot start its threads or open
-/// its directory. Only a panic that has neither cause is evidence.
-fn cause_of_panic(dir: &Path) -> raft_engine::Error {
-    let start = |_| std::thread::Builder::new().spawn(|| {});
-    let threads: std::io::Result<Vec<_>> = (0..=RECOVERY_THREADS).map(start).collect();
-    let files = std::fs::read_dir(dir).and_then(|entries| {
-        let paths = entries.map(|entry| Ok(entry?.path())).chain([Ok(dir.to_owned())]);
-        paths.map(|path| path.and_then(std::fs::File::open)).collect::<std::io::Result<Vec<_>>>()
-    });
-    match threads.and(files) {
-        Ok(_) => raft_engine::Error::Corruption(ENGINE_PANICKED.into()),
-        Err(error) => raft_engine::Error::Other(error.into()),
-    }
+    catch_open_panic(dir.as_path(), open)
 }

@@ -96,17 +96,23 @@ fn decode_whole(bytes: &[u8]) -> Option<(u64, LogSummary)> {
     Some((checksum, LogSummary::decode(encoded)?))
 }
 
-/// Keeps the file up to date. The log works without it, so errors are only logged.
+/// Keeps the file up to date. The durability marker can stand in for it, so errors are only logged.
 pub struct SummaryFile {
     path: DiskPath,
     /// The open file, and the checksum of the whole summary in it.
     written: Option<(DiskFile, u64)>,
+    is_allocated: bool,
     has_failed: bool,
 }
 
 impl SummaryFile {
-    pub fn new(dir: &DiskPath) -> Self {
-        Self { path: dir.join(SUMMARY_FILE), written: None, has_failed: false }
+    pub fn new(dir: &DiskPath, is_allocated: bool) -> Self {
+        Self { path: dir.join(SUMMARY_FILE), written: None, is_allocated, has_failed: false }
+    }
+
+    /// Whether the file had a summary when the log was opened.
+    pub fn is_allocated(&self) -> bool {
+        self.is_allocated
     }
 
     /// Makes the next update write the whole summary, to whichever file has the name then.
@@ -115,7 +121,8 @@ impl SummaryFile {
     }
 
     /// Unless the file was invalidated, only the commit and the last records may have changed.
-    pub fn update(&mut self, summary: &LogSummary) {
+    /// Returns whether the file was written.
+    pub fn update(&mut self, summary: &LogSummary) -> bool {
         let result = self.write(summary);
         if let Err(error) = &result
             && !self.has_failed
@@ -123,6 +130,7 @@ impl SummaryFile {
             tracing::warn!(%error, file = %self.path, "failed to write the summary of the state log");
         }
         self.has_failed = result.is_err();
+        result.is_ok()
     }
 
     fn write(&mut self, summary: &LogSummary) -> io::Result<()> {

@@ -20,7 +20,7 @@ impl ShardStore {
             let log_state = self.log_state(shard)?.lock();
             (log_state.metadata.clone(), log_state.last)
         };
-        self.log.rewrite_summary();
+        self.log.rewrite_summary()?;
         let mut is_intact = true;
         if let Some((number, len, _)) = metadata.checkpoint
             && let Err(error) = checkpoint_file::verify(&dir, (number, len))
