@@ -1,6 +1,9 @@
-//! Numbers this node's writes, so that primaries can deduplicate retries. Each session counts its
-//! writes to a shard from 1, and reports which of them are settled. Each shard has its own
-//! sequence, so that a shard without a primary does not block writes to the others.
+//! Numbers this node's writes, so that primaries can deduplicate retries. A write also reports which
+//! earlier ones of its session are settled. Each shard has its own sequence, so that a shard without
+//! a primary does not block writes to the others.
+//!
+//! The numbers continue when a session is replaced, because a number also identifies a staged push.
+//! If they restarted, a push that spans both sessions could be committed without its first fragments.
 
 use std::collections::BTreeSet;
 
@@ -59,19 +62,20 @@ impl WriteNumbers {
         self.sequence(shard)?.permits.acquire().await.ok()
     }
 
-    /// Returns the session's next number for a write to the shard. A new session starts from 1.
+    /// Returns the session's next number for a write to the shard.
     /// Returns `None` if the session has been superseded, or while a much older write is in flight,
     /// because primaries would reject the number.
     pub fn next(&self, shard: ShardId, session: SessionId) -> Option<WriteNumber<'_>> {
         let counter = &self.sequence(shard)?.counter;
         let mut state = counter.lock();
-        // A caller may have read its session just before it was replaced. Resetting the counter for
-        // it would reuse numbers, and primaries would mistake new writes for retries.
+        // A caller may have read its session just before it was replaced. Returning to it would
+        // forget the writes that are in flight.
         if state.session.is_some_and(|current| current.opened > session.opened) {
             return None;
         }
         if state.session != Some(session) {
-            *state = WriteCounter { session: Some(session), ..WriteCounter::default() };
+            state.session = Some(session);
+            state.in_flight.clear();
         }
         let number = state.last + 1;
         let settled = state.in_flight.first().map_or(number, |first| *first) - 1;
@@ -126,16 +130,15 @@ mod tests {
         assert_eq!(numbers_of(&three), (3, 0));
         drop(one);
         assert_eq!(numbers_of(&next(7)), (4, 2));
-        drop(three);
-        let restarted = next(9);
-        assert_eq!(numbers_of(&restarted), (1, 0));
+        // A new session does not wait for the writes of the old one.
+        assert_eq!(numbers_of(&next(9)), (5, 4));
     }
 
     #[test]
-    fn a_superseded_session_does_not_reset_the_numbers() {
+    fn no_two_sessions_use_the_same_number() {
         let numbers = WriteNumbers::default();
         let next = |opened| numbers.next(SHARD, session(opened)).map(|number| number.id().number);
-        assert_eq!([next(7), next(9), next(7), next(9)], [Some(1), Some(1), None, Some(2)]);
+        assert_eq!([next(7), next(9), next(7), next(9)], [Some(1), Some(2), None, Some(3)]);
     }
 
     #[test]
