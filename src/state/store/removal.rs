@@ -59,7 +59,7 @@ impl ShardStore {
         is_unfinished.then_some(DeletionProof { shard, stays_blank: true })
     }
 
-    /// Deletes the logs and values of replicas, with one fsync.
+    /// Deletes the logs and values of replicas, with two fsyncs for all of them.
     pub fn delete_replicas(&self, proofs: &[DeletionProof]) -> Result<(), StoreError> {
         let shards: Vec<ShardId> = proofs.iter().map(|proof| proof.shard).collect();
         let mut replicas = self.lock_shards(&shards)?;
@@ -84,6 +84,11 @@ impl ShardStore {
                 replica.fault = Some(ReplicaFault::Inaccessible(reason.clone()));
                 result = Err(StoreError::Io(reason));
             }
+        }
+        // Files that a power failure brought back would look like a replica that has lost its log.
+        if !resets.is_empty() {
+            let synced = self.values_dir.sync_all();
+            synced.map_err(|error| StoreError::from_io("failed to remove replicas", &error))?;
         }
         result
     }

@@ -182,6 +182,29 @@ fn a_missing_log_leaves_all_replicas_blank_and_can_be_put_back() {
 }
 
 #[test]
+fn a_power_failure_does_not_bring_back_the_files_of_a_deleted_replica() {
+    use rand::SeedableRng;
+
+    use crate::sim::disk::{CrashKind, SimDisk};
+
+    for seed in 0..8 {
+        let root = temp_dir();
+        let disk = SimDisk::new(root.path().to_owned(), rand::rngs::StdRng::seed_from_u64(seed));
+        let open = || {
+            let dir = disk::DiskPath::new(disk.clone(), root.path().join("state"));
+            ShardStore::open(StoreOptions { dir, ..StoreFixture::options(root.path()) }, 0).unwrap()
+        };
+        let mut node = StoreFixture::of(open(), root.path());
+        node.append("a", b"first").unwrap();
+        node.store.checkpoint(0).unwrap();
+        node.store.wipe(SHARD, false).unwrap();
+        drop(node);
+        disk.lock().crash(CrashKind::PowerFailure);
+        assert_eq!(open().shard_status(SHARD).unwrap().damage, None, "seed {seed}");
+    }
+}
+
+#[test]
 fn a_reassigned_replica_is_deleted_only_when_all_its_replacements_are_in_sync() {
     let has_proof = |in_sync: &[u64]| {
         let in_sync = in_sync.iter().copied().map(NodeId).collect();
