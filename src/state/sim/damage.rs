@@ -149,7 +149,9 @@ impl SimWorld {
             node.crash(CrashKind::Kill);
             remove(&node, Path::new(STORE_DIR));
         } else {
-            self.maybe_take_down(std::slice::from_ref(&node), true).await;
+            // Without a scrub, a running node keeps the damage until the next round adds more.
+            let may_run = self.repairs() || self.nodes.len() > 2;
+            self.maybe_take_down(std::slice::from_ref(&node), may_run).await;
             // Without logged hashes, a replay can give a damaged chunk a valid checksum.
             let dir = if self.repairs() { self.pick(&["", "values", "log"]) } else { "log" };
             let files = files_in(&node, dir);
